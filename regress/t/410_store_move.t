@@ -16,7 +16,6 @@ import functools
 import hashlib
 import os
 import random
-import re
 import shutil
 import subprocess
 import sys
@@ -36,6 +35,7 @@ from upgrade import SEAL_KEY, SEALED  # noqa: E402
 TAP = t4test.Tap()
 ROUNDS = int(os.environ.get("T4_MOVE_ROUNDS") or 4)
 SECONDS = 120
+SUPERSEDED = "another command has aborted this move, or has taken it over\n"
 
 
 # ---- the command ----------------------------------------------------------------------------
@@ -161,7 +161,6 @@ def refusal(instance, name, *texts):
 def refused_with(result, status, error, name):
     """Checks a refusal's exact text: its message, and its hint if one is given."""
     code, out, err = result
-    err = re.sub(r"\A(?:\d+ of \d+ objects, .*\n)+", "", err)  # a slow move prints progress
     TAP.ok(code == status and out == "" and err.startswith("t4 store move: " + error), name,
            code, out, err, "wanted: t4 store move: " + error)
 
@@ -257,7 +256,7 @@ def built_in():
         TAP.ok(not os.path.exists(target.path) or listing(target) == {},
                "what is refused puts nothing at the target")
         code, out, err = move(instance, target, "--dry-run")
-        number = len(listing_of_folder(directory)) - 3
+        number = len(listing_of_folder(directory)) - 1  # `cluster` comes after the copy
         TAP.ok(code == 0 and out.startswith("would copy %d objects, " % number)
                and out.endswith(" from %s to %s; 0 of them are already there\n" % (from_url, to_url)),
                "--dry-run says how much", code, out, err, number)
@@ -513,24 +512,26 @@ STEPS = [
      and os.listdir(t.path + "/wal+")),
     ("manifest", "target", "put manifest/latest", lambda s, t: text_of(t.path + "/manifest+/latest")),
     ("lock", "target", "put leader-lock", lambda s, t: text_of(t.path + "/leader-lock")),
-    ("decided", "source", "put leader-lock",
+    ("decided", "source", "hold put leader-lock", lambda s, t: b"\nphase 3\n" in text_of(s.path + "/probe+/transit")),
+    ("source retired", "source", "hold-answer put leader-lock",
      lambda s, t: b"\nmove done\n" in text_of(s.path + "/leader-lock")),
     ("cluster", "target", "put cluster", lambda s, t: text_of(t.path + "/cluster")),
     ("claim removed", "target", "remove moving", lambda s, t: text_of(t.path + "/cluster")
      and not text_of(t.path + "/moving")),
 ]
 DECIDED = [name for name, _, _, _ in STEPS].index("decided")
+RETIRED = DECIDED + 1
 
 
 def kill_behind(source, target, step):
     """Runs the command until the step has had its effect, and kills it there."""
     name, where, request, happened = STEPS[step]
     held = source if where == "source" else target
-    if name == "decided":  # the second of two such requests
+    if step in (DECIDED, RETIRED):  # the second of two such requests
         target.control("hold-answer put leader-lock")
         running = Running(source, target)
         good = until(lambda: text_of(target.path + "/leader-lock") or running.ended())
-        source.control("hold-answer put leader-lock")
+        source.control(request)
         target.control()
     else:
         held.control("hold-answer " + request)
@@ -567,7 +568,7 @@ def each_step():
             want = content(instance)
             instance.stop()
             TAP.ok(kill_behind(source, target, step), "killed after: " + name)
-            if step < DECIDED:
+            if step < RETIRED:
                 refusal(instance, "%s: a server on the source" % name, "the store %s is being moved "
                         "to %s" % (place(source), place(target)), "repeat the command t4 store move")
                 with DirStore() as other:
@@ -578,7 +579,7 @@ def each_step():
             else:
                 refusal(instance, "%s: a server on the source" % name, "the store %s was moved "
                         "to %s" % (place(source), place(target)))
-            if 1 <= step <= DECIDED:
+            if 1 <= step <= RETIRED:
                 with server(target) as early:
                     refusal(early, "%s: a server at the target" % name, "the move of the store %s to "
                             "%s is not finished" % (place(source), place(target)))
@@ -731,7 +732,8 @@ def two_moves():
         second = Running(source, target)
         target.control()
         results = [first.result(), second.result()]
-        TAP.equal([result[0] for result in results], [0, 0], "two at once to one place: both succeed")
+        TAP.ok(results[1][0] == 0 and (results[0][0] == 0 or results[0][2].endswith(SUPERSEDED)),
+               "a second one to the same place takes over", results)
         equal_stores(source, target, "every object is there")
         serves(target, want, "the server at the target has everything")
         TAP.equal(move(source, target)[0], 0, "and a third one finds nothing to do")
@@ -778,8 +780,7 @@ def abort_under_way():
         TAP.ok(code == 0 and out.startswith("%s can be used again\n" % place(source)),
                "it is aborted from another terminal", code, out, err)
         target.control()
-        refused_with(running.result(), 1, "the move of %s to %s was undone by another command\n"
-                     % (place(source), place(target)), "the running move reports the abort")
+        refused_with(running.result(), 1, SUPERSEDED, "the running move reports the abort")
         TAP.ok(not text_of(target.path + "/cluster"), "the target never became a store")
         with server(source) as instance:
             instance.start()
@@ -798,19 +799,17 @@ def abort_at_the_last_moment():
         target.control("hold-answer put leader-lock")
         running = Running(source, target)
         TAP.ok(until(lambda: text_of(target.path + "/leader-lock")), "all is copied")
-        source.control("hold put leader-lock")
-        before = len(target.requests())
+        source.control("hold-answer put probe/transit")
         target.control()
-        TAP.ok(until(lambda: sum(line.startswith("list ")
-                                 for line in target.requests()[before:]) >= 1), "and compared")
+        TAP.ok(until(lambda: b"\nphase 2\n" in text_of(source.path + "/probe+/transit")), "and compared")
+        source.control("hold put probe/transit")
         lines = words(source, target, "--abort")
         run = subprocess.run([word for word in lines if "fault.control" not in word],
                              env=environment_of(source, target), stdout=subprocess.PIPE, text=True,
                              timeout=SECONDS)
         TAP.ok(run.returncode == 0 and "can be used again" in run.stdout, "it is aborted", run.stdout)
         source.control()
-        refused_with(running.result(), 1, "the move of %s to %s was undone by another command\n"
-                     % (place(source), place(target)), "the running move reports the abort")
+        refused_with(running.result(), 1, SUPERSEDED, "the running move reports the abort")
         TAP.equal(listing(target), {}, "nothing is at the target")
         with server(source) as instance:
             instance.start()
@@ -901,24 +900,20 @@ def a_server_at_the_target():
     with DirStore() as source, DirStore() as target, \
             server(target, "--log-level=debug") as instance:
         stopped_source(source)
-        target.control("hold put leader-lock", "hold put wal/")
+        target.control("hold put leader-lock", "hold-answer put moving")
         instance.start(wait=False)
         TAP.ok(until(lambda: "holding a request for leader-lock" in instance.log()),
                "a server has found the target empty")
         running = Running(source, target)
         TAP.ok(until(lambda: text_of(target.path + "/moving")), "a move claims it")
-        target.control("hold put wal/")
+        target.control("hold-answer put moving")
         TAP.equal(instance.wait(60), 1, "the server gives way")
         TAP.ok("is not finished" in instance.log(), "and says why", instance.log_tail(3))
         target.control()
-        code, out, err = running.result()
-        # The move sees the server's lock either in its first check or when it puts its own.
-        early = "that this move did not put there" in err
-        TAP.ok(code == 1 and (early or "already has an object leader-lock" in err and "other bytes" in err),
-               "its lock stops the move", code, err)
-        code, out, err = (0, "", "") if early else move(source, target, "--abort")
-        TAP.ok(code == 0 and (not text_of(target.path + "/moving") if early else
-                              "objects were left at" in out), "which is aborted", code, out, err)
+        refused_with(running.result(), 1, "%s is not empty: it has an object leader-lock\n" % place(target),
+                     "its lock stops the move")
+        TAP.ok(not text_of(target.path + "/moving") and b"\nmoved \n" in text_of(source.path + "/leader-lock"),
+               "which undoes itself")
         TAP.ok(text_of(target.path + "/leader-lock"), "without touching that lock")
 
 
@@ -956,13 +951,11 @@ def kinds_of_objects():
         other = tool_of(target)
         other.run("remove later/00007")
         other.run("put any later/00007 7 8")
-        code, out, err = move(source, target)
-        TAP.ok(code == 1 and "%s already has an object later/00007" % place(target) in err
-               and "other bytes" in err, "an object that somebody changed at the target", code, err)
+        foreign = place(target) + " has an object %s that this move did not put there\n"
+        refused_with(move(source, target), 1, foreign % "later/00007", "an object that somebody changed at the target")
         other.run("remove later/00007")
         other.run("put any foreign 7 8")
-        refused_with(move(source, target), 1, "%s is not empty: it has an object foreign\n" % place(target),
-                     "an object that somebody put there")
+        refused_with(move(source, target), 1, foreign % "foreign", "an object that somebody put there")
         other.run("remove foreign")
         other.close()
         code, out, err = move(source, target)
@@ -972,19 +965,15 @@ def kinds_of_objects():
 
 
 def lost_at_the_target():
-    """If the final comparison finds an object missing from the target, the move does not commit."""
+    """An object that vanishes from the target during the move is copied again."""
     with DirStore() as source, DirStore() as target:
         want = stopped_source(source)
-        target.control("hold-answer put leader-lock")
+        target.control("hold-answer put wal/%020d" % 1)
         running = Running(source, target)
-        TAP.ok(until(lambda: text_of(target.path + "/leader-lock")), "all is copied")
-        tool = tool_of(target)
-        tool.run("remove wal/%020d" % 1)
-        tool.close()
+        TAP.ok(until(lambda: text_of(target.path + "/wal+/%020d" % 1)), "it is copied")
+        os.unlink(target.path + "/wal+/%020d" % 1)
         target.control()
-        refused_with(running.result(), 1, "after copying, %s and %s differ in the object wal/%020d\n"
-                     % (place(source), place(target), 1), "an object that vanished is noticed")
-        TAP.equal(move(source, target)[0], 0, "the same command copies it again")
+        TAP.equal(running.result()[0], 0, "the move succeeds")
         equal_stores(source, target, "every object is there")
         serves(target, want, "the server at the target has everything")
 

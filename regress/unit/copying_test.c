@@ -822,9 +822,8 @@ edit_nothing(void *arg, struct t4_slice key, struct buffer *body)
 }
 
 static t4_status
-confirm(void *arg, struct error *why)
+confirm(void *, struct t4_slice, struct t4_slice, struct error *)
 {
-    (void)arg, (void)why;
     return permission;
 }
 

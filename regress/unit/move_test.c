@@ -18,15 +18,23 @@
 #include "holdings.h"
 #include "plugin/object/redirect.h"
 #include "sites/move/move.h"
-#include "sites/move/online_int.h"
+#include "sites/move/shipment.h"
 #include "verify_bed.h"
 
-enum event { FULL_DISK, DENIAL, OTHER_RUN, ABORT, OTHER_LOCK, OTHER_CLAIM, GROWTH };
+enum event {
+    FULL_DISK,
+    DENIAL,
+    OTHER_RUN,
+    ABORT,
+    OTHER_LOCK,
+    OTHER_CLAIM,
+    GROWTH,
+    STRANGER
+};
 
 static struct stock *source, target; /* their requests take no detour */
 static struct move_options plain, watched;
 static struct move_result result;
-static struct move_progress progress;
 static struct error error;
 static struct buffer all_keys;
 
@@ -36,6 +44,14 @@ static int countdown;      /* of requests before the event */
 static const char *moment; /* not NULL: it comes before the put of this key instead */
 static bool has_happened;  /* some events find that their moment has passed */
 static bool was_claim;     /* the request that came next */
+
+static t4_status
+act(struct move_options o, enum move_action action, struct move_result *r,
+    struct error *e)
+{
+    o.action = action;
+    return move_store(&o, r, e);
+}
 
 /* --- the stores --------------------------------------------------------------------- */
 
@@ -93,6 +109,7 @@ start_over(const struct lock_object *lock)
     struct buffer text = {0};
 
     prune(&target, "", "~");
+    prune(source, TRANSIT_KEY, TRANSIT_KEY "~");
     lock_encode(&text, lock);
     assert_true(create(source, LOCK_KEY, T4_PUT_ANY, &text));
 }
@@ -121,7 +138,7 @@ happen(void)
     case OTHER_RUN:
         return move_store(&plain, &(struct move_result){0}, &(struct error){0}) == T4_OK;
     case ABORT:
-        return move_take_back(&plain, &(struct move_result){0}, &(struct error){0}) ==
+        return act(plain, MOVE_ABORT, &(struct move_result){0}, &(struct error){0}) ==
                T4_OK;
     case OTHER_LOCK:
         lock_encode(&b, &other);
@@ -132,7 +149,11 @@ happen(void)
         return create(&target, MOVING_KEY, T4_PUT_IF_ABSENT, &b);
     case GROWTH:
         buffer_append(&b, "more", 4);
+        stock_remove(&target, ADOPTED_KEY);
         return create(&target, SERVERS_KEY, T4_PUT_ANY, &b);
+    case STRANGER:
+        buffer_append(&b, "mine", 4);
+        return create(&target, "notes", T4_PUT_ANY, &b);
     default: return true;
     }
 }
@@ -142,9 +163,10 @@ static t4_status
 before(struct t4_slice key, bool is_put)
 {
     mutex_lock(&one_request);
-    if (moment != NULL
-            ? !is_put || !slice_equal(key, slice_str(moment))
-            : slice_has_prefix(key, slice_str(PROBE_PREFIX)) || countdown-- != 0)
+    if (moment != NULL ? !is_put || !slice_equal(key, slice_str(moment))
+                       : (slice_has_prefix(key, slice_str(PROBE_PREFIX)) &&
+                          !slice_equal(key, slice_str(TRANSIT_KEY))) ||
+                             countdown-- != 0)
         return T4_OK;
     was_claim = is_put && slice_equal(key, slice_str(MOVING_KEY));
     has_happened = happen();
@@ -224,13 +246,6 @@ open_store(const char *name, struct stock *detour)
     return s;
 }
 
-static void
-note_progress(void *arg, const struct move_progress *p)
-{
-    (void)arg;
-    progress = *p;
-}
-
 /* The source keeps the log after its newest checkpoint, and gets each kind of small object. */
 static int
 set_up(void **state)
@@ -252,9 +267,8 @@ set_up(void **state)
     stock_keys(source, &all_keys);
     target.store = open_store("target", NULL);
     plain = (struct move_options){env_posix(), source->store, .target = target.store};
-    watched =
-        (struct move_options){env_posix(), open_store("store", source),
-                              open_store("target", &target), .progress = note_progress};
+    watched = (struct move_options){env_posix(), open_store("store", source),
+                                    .target = open_store("target", &target)};
     return 0;
 }
 
@@ -293,14 +307,15 @@ move_with_event(int n)
     assert_true(mark == MOVE_DONE || !has(&target, CLUSTER_KEY));
     if (status == T4_OK) {
         assert_moved();
-    } else if (mark == MOVE_DONE) {
-        assert_int_equal(move_take_back(&plain, &result, &error), T4_E_INVALID);
+    } else if (act(plain, MOVE_DRY_RUN, &result, &error) == T4_OK && result.was_done) {
+        assert_int_not_equal(mark, MOVE_NONE);
+        assert_int_equal(act(plain, MOVE_ABORT, &result, &error), T4_E_INVALID);
         assert_int_equal(move_store(&plain, &result, &error), T4_OK);
         assert_moved();
     } else {
         /* The source must stay usable when only the target has a problem. */
         assert_true(mark == MOVE_NONE || (!was_claim && event != OTHER_CLAIM));
-        move_take_back(&plain, &result, &error);
+        act(plain, MOVE_ABORT, &result, &error);
         assert_int_equal(lock_in(source).move, MOVE_NONE);
         assert_true(event != OTHER_LOCK ||
                     lock_in(&target).cluster_id != source->leader.cluster_id);
@@ -324,7 +339,6 @@ it_ends_whole_or_can_be_undone_whatever_happens(void **state)
             has_ever_happened |= has_happened;
         }
     }
-    assert_true(progress.objects == result.objects && progress.bytes == result.bytes);
     event = FULL_DISK;
     moment = MOVING_KEY;
     move_with_event(0);
@@ -334,16 +348,17 @@ static void
 a_built_in_store_must_be_current_and_gets_released(void **state)
 {
     struct lock_object held = source->leader, found;
+    struct leadership_recollection memory = {.all_in_store = true};
     struct move_options o = plain;
 
     (void)state;
     held.released = false;
     held.released_index = held.released_revision = 0;
     start_over(&held);
-    o.built_in = o.all_in_store = true;
+    o.built_in = &memory;
     for (unsigned i = 3; i-- > 0;) {
-        o.lock_counter = held.counter + (i == 1);
-        o.manifest_counter = source->manifest.counter + (i == 2);
+        memory.lock_counter = held.counter + (i == 1);
+        memory.manifest_counter = source->manifest.counter + (i == 2);
         assert_int_equal(move_store(&o, &result, &error), i > 0 ? T4_E_INVALID : T4_OK);
     }
     found = lock_in(&target);
@@ -384,36 +399,133 @@ branches_and_attached_databases_stay(void **state)
     for (struct object_store **side = &o.source; side != NULL;
          side = side == &o.source ? &o.target : NULL) {
         *side = object_view(*side, (struct branch_folder){0, 5});
-        assert_int_equal(move_plan(&o, &result, &error), T4_E_INVALID);
+        assert_int_equal(act(o, MOVE_DRY_RUN, &result, &error), T4_E_INVALID);
         assert_non_null(strstr(error.message, "its parent"));
         object_close(*side);
         o = plain;
     }
     stock_put(source, FLEET_KEY, slice_str("s3://fleet"));
-    assert_int_equal(move_plan(&o, &result, &error), T4_E_INVALID);
+    assert_int_equal(act(o, MOVE_DRY_RUN, &result, &error), T4_E_INVALID);
     stock_put(source, FLEET_KEY, slice_str("")); /* as after a detach */
-    assert_int_equal(move_plan(&o, &result, &error), T4_OK);
+    assert_int_equal(act(o, MOVE_DRY_RUN, &result, &error), T4_OK);
     stock_remove(source, FLEET_KEY);
 }
 
 static void
-a_changed_copy_stops_it_and_an_abort_removes_only_known_objects(void **state)
+a_changed_copy_is_mended(void **state)
 {
-    char key[32];
+    struct buffer text = {};
 
     (void)state;
+    start_over(&source->leader);
+    event = DENIAL;
+    moment = MANIFEST_KEY;
+    assert_int_equal(move_store(&watched, &result, &error), T4_E_DENIED);
     event = GROWTH;
+    assert_int_equal(move_store(&watched, &result, &error), T4_OK);
+    assert_moved();
+    stock_get(&target, SERVERS_KEY, &text);
+    assert_int_equal(text.len, 1);
+    buffer_free(&text);
+}
+
+static void
+a_strangers_object_stops_it_and_an_abort_removes_only_known_objects(void **state)
+{
+    char key[SLOT_KEY_BYTES];
+
+    (void)state;
+    event = STRANGER;
     moment = MANIFEST_KEY;
     start_over(&source->leader);
-    assert_int_equal(move_store(&watched, &result, &error), T4_E_CORRUPT);
-    for (int i = 0; i < 120; i++) { /* more than one request removes */
-        snprintf(key, sizeof key, "sst/%d", i);
+    assert_int_equal(move_store(&watched, &result, &error), T4_E_PRECONDITION);
+    for (unsigned i = 0; i < 120; i++) { /* more than one request removes */
+        slot_key(key, 1000 + i);
         stock_put(&target, key, slice_str(""));
     }
-    stock_put(&target, "notes", slice_str("mine"));
-    assert_int_equal(move_take_back(&plain, &result, &error), T4_OK);
+    assert_int_equal(act(plain, MOVE_ABORT, &result, &error), T4_OK);
     assert_true(result.left == 1 && has(&target, "notes") && has(&target, MOVING_KEY));
     assert_int_equal(prune(&target, "", "~"), 2);
+}
+
+/* It kept its state in the lock, gave the copy of that a higher counter, and wrote no probe/transit. */
+static void
+leave_as_release_0_6(enum move_state mark)
+{
+    struct lock_object l = source->leader;
+    struct moving_object claim = {l.cluster_id, l.lineage, {7}, "file:///old"};
+    struct buffer b = {};
+
+    start_over(&l);
+    for (size_t i = 0; i < all_keys.len; i += strlen((char *)all_keys.data + i) + 1) {
+        const char *key = (char *)all_keys.data + i;
+
+        if (strcmp(key, CLUSTER_KEY) != 0 && (mark == MOVE_DONE || key[0] != 'w')) {
+            stock_get(source, key, &b);
+            create(&target, key, T4_PUT_ANY, &b);
+        }
+    }
+    moving_encode(&b, &claim);
+    create(&target, MOVING_KEY, T4_PUT_ANY, &b);
+    memcpy(l.put_id, claim.put_id, PUT_ID_BYTES);
+    l.counter += 2;
+    lock_encode(&b, &l);
+    create(&target, LOCK_KEY, T4_PUT_ANY, &b);
+    l.counter -= mark == MOVE_BEGUN;
+    l.put_id[1] += mark == MOVE_DONE;
+    l.move = mark;
+    strcpy(l.moved, object_url(target.store));
+    lock_encode(&b, &l);
+    create(source, LOCK_KEY, T4_PUT_ANY, &b);
+}
+
+static void
+a_move_of_the_last_release_is_finished_or_aborted(void **state)
+{
+    (void)state;
+    for (enum move_state mark = MOVE_BEGUN; mark <= MOVE_DONE; mark++) {
+        leave_as_release_0_6(mark);
+        assert_int_equal(move_store(&plain, &result, &error), T4_OK);
+        assert_moved();
+        assert_true(lock_in(&target).counter >= lock_in(source).counter);
+        leave_as_release_0_6(mark);
+        assert_int_equal(act(plain, MOVE_ABORT, &result, &error),
+                         mark == MOVE_DONE ? T4_E_INVALID : T4_OK);
+        assert_int_equal(lock_in(source).move, mark == MOVE_DONE ? mark : MOVE_NONE);
+        assert_int_equal(prune(&target, "", "~") > 0, mark == MOVE_DONE);
+    }
+}
+
+/* Members of a cluster that have restored one snapshot may have the same bytes under the same URL. */
+static void
+a_copy_of_the_source_does_not_share_its_target(void **state)
+{
+    struct buffer text = {};
+
+    (void)state;
+    start_over(&source->leader);
+    event = DENIAL;
+    moment = MANIFEST_KEY;
+    assert_int_equal(move_store(&watched, &result, &error), T4_E_DENIED);
+    stock_get(&target, MOVING_KEY, &text);
+    start_over(&source->leader);
+    create(&target, MOVING_KEY, T4_PUT_ANY, &text);
+    assert_int_equal(move_store(&plain, &result, &error), T4_E_PRECONDITION);
+    assert_int_equal(lock_in(source).move, MOVE_NONE);
+}
+
+static void
+a_moved_store_whose_lock_was_replaced_does_not_count_as_copied(void **state)
+{
+    struct buffer text = {};
+
+    (void)state;
+    start_over(&source->leader);
+    assert_int_equal(move_store(&plain, &result, &error), T4_OK);
+    lock_encode(&text, &source->leader);
+    create(source, LOCK_KEY, T4_PUT_ANY, &text);
+    assert_int_equal(move_store(&plain, &result, &error), T4_E_INVALID);
+    assert_int_equal(lock_in(source).move, MOVE_NONE);
 }
 
 /* An unmarked lock may belong to a server that knows nothing of the move. */
@@ -424,24 +536,29 @@ an_online_move_copies_locks_without_its_mark_and_notices_open_ones(void **state)
 
     (void)state;
     for (int kind = OPEN; kind <= RETIRED; kind++) {
-        struct lock_object l = {6, 7, 9, 1, .rule = RULE_OBJECT, .released = true};
-        struct shipment *s = shipment_new(NULL);
+        struct shipment s = {.has_servers = true, .is_taken = true, .is_reserved = true};
         struct buffer body = {0}, wanted = {0};
+        struct lock_object l = source->leader;
 
         if (kind == RETIRED) {
             l.move = MOVE_PROMOTED;
             strcpy(l.moved, "x");
         }
+        start_over(&l);
         lock_encode(&wanted, &l);
         wanted.len -= kind == DAMAGED;
         buffer_append_slice(&body, buffer_slice(&wanted));
         assert_true(kind != MARKED || transit_mark(&body, MOVE_BEGUN, "file:///new"));
-        s->sync.edit(s->sync.arg, slice_str(LOCK_KEY), &body);
+        create(source, LOCK_KEY, T4_PUT_ANY, &body);
+        shipment_open(&s, plain.source, plain.target);
+        assert_int_equal(shipment_copy(&s, &error), T4_OK);
+        stock_get(&target, LOCK_KEY, &body);
         assert_true(slice_equal(buffer_slice(&body), buffer_slice(&wanted)));
-        assert_int_equal(s->has_open_lock, kind < MARKED);
+        assert_int_equal(s.has_open_lock, kind < MARKED);
         buffer_free(&body);
         buffer_free(&wanted);
-        shipment_free(s);
+        copier_free(s.copier);
+        copier_sync_free(&s.sync);
     }
 }
 
@@ -452,7 +569,12 @@ main(int argc, char **argv)
         cmocka_unit_test(a_built_in_store_must_be_current_and_gets_released),
         cmocka_unit_test(a_decided_move_completes_only_its_own_target),
         cmocka_unit_test(branches_and_attached_databases_stay),
-        cmocka_unit_test(a_changed_copy_stops_it_and_an_abort_removes_only_known_objects),
+        cmocka_unit_test(a_changed_copy_is_mended),
+        cmocka_unit_test(
+            a_strangers_object_stops_it_and_an_abort_removes_only_known_objects),
+        cmocka_unit_test(a_move_of_the_last_release_is_finished_or_aborted),
+        cmocka_unit_test(a_copy_of_the_source_does_not_share_its_target),
+        cmocka_unit_test(a_moved_store_whose_lock_was_replaced_does_not_count_as_copied),
         cmocka_unit_test(
             an_online_move_copies_locks_without_its_mark_and_notices_open_ones),
         cmocka_unit_test(it_ends_whole_or_can_be_undone_whatever_happens)};

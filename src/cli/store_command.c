@@ -15,7 +15,6 @@
 #include <inttypes.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/memory.h"
 #include "base/units.h"
@@ -49,8 +48,6 @@ struct move {
     struct object_options target;
     struct buffer from; /* URL of the source */
     struct node_directory directory;
-    bool is_terminal;
-    uint64_t began_ns, told_ns;
 };
 
 /* --- source and target ------------------------------------------------------------------- */
@@ -121,13 +118,7 @@ hold_source(struct move *m, struct error *error)
     return error_hint(error, "stop the server cleanly (SIGTERM)");
 }
 
-/* --- progress ---------------------------------------------------------------------------- */
-
-static double
-mib(uint64_t bytes)
-{
-    return (double)bytes / (1 << 20);
-}
+/* --- the command ------------------------------------------------------------------------- */
 
 static struct size_text
 moved_size(uint64_t bytes)
@@ -135,43 +126,9 @@ moved_size(uint64_t bytes)
     struct size_text s = size_text(bytes);
 
     if (!for_people())
-        snprintf(s.text, sizeof s.text, "%.1f MiB", mib(bytes));
+        snprintf(s.text, sizeof s.text, "%.1f MiB", (double)bytes / (1 << 20));
     return s;
 }
-
-static void
-tell(void *arg, const struct move_progress *p)
-{
-    struct move *m = arg;
-    struct env *env = env_posix();
-    uint64_t now = env->boot_ns(env->state);
-    double seconds, rate;
-    char left[32] = "";
-
-    if (m->began_ns == 0)
-        m->began_ns = m->told_ns = now;
-    if (now - m->told_ns < (m->is_terminal ? SECOND / 4 : SECOND))
-        return;
-    m->told_ns = now;
-    seconds = (double)(now - m->began_ns) / (double)SECOND;
-    rate = seconds > 0 ? mib(p->bytes) / seconds : 0;
-    if (rate > 0 && p->bytes < p->all_bytes) {
-        uint64_t s = (uint64_t)(mib(p->all_bytes - p->bytes) / rate);
-
-        snprintf(left, sizeof left, ", %" PRIu64 ":%02" PRIu64 " left", s / 60, s % 60);
-    }
-    if (m->is_terminal)
-        progress_show("%" PRIu64 " of %" PRIu64 " objects, %s of %s, %s/s%s", p->objects,
-                      p->all_objects, size_text(p->bytes).text,
-                      size_text(p->all_bytes).text,
-                      size_text((uint64_t)(rate * (1 << 20))).text, left);
-    else
-        fprintf(stderr,
-                "%" PRIu64 " of %" PRIu64 " objects, %.1f of %.1f MiB, %.1f MiB/s%s\n",
-                p->objects, p->all_objects, mib(p->bytes), mib(p->all_bytes), rate, left);
-}
-
-/* --- the command ------------------------------------------------------------------------- */
 
 static void
 print_moved(const struct move *m, const struct move_result *r)
@@ -219,18 +176,16 @@ static t4_status
 move_between(struct move *m, struct object_store *source, struct object_store *target,
              struct error *error)
 {
-    const struct leadership_recollection *memory = &m->directory.memory;
     struct move_options options = {
         .env = env_posix(),
         .source = source,
         .target = target,
         .timeout_ns = m->options.set.lead.timeout_ns,
-        .built_in = m->options.backends.place.object_store == NULL,
-        .all_in_store = memory->all_in_store,
-        .lock_counter = memory->lock_counter,
-        .manifest_counter = memory->manifest_counter,
-        .progress = tell,
-        .arg = m,
+        .action = m->flags->dry_run ? MOVE_DRY_RUN
+                  : m->flags->abort ? MOVE_ABORT
+                                    : MOVE_IT,
+        .built_in = m->options.backends.place.object_store == NULL ? &m->directory.memory
+                                                                   : nullptr,
         .say = progress_say,
     };
     struct move_result result = {0};
@@ -244,24 +199,16 @@ move_between(struct move *m, struct object_store *source, struct object_store *t
             : "run the same command again to resume, or add --abort to undo the move",
         NULL);
     progress_show("comparing source and target");
-    if (m->flags->dry_run) {
-        status = move_plan(&options, &result, error);
-        progress_end();
-        if (status == T4_OK)
-            print_plan(m, &result);
-    } else if (m->flags->abort) {
-        status = move_take_back(&options, &result, error);
-        progress_end();
+    status = move_store(&options, &result, error);
+    progress_end();
+    if (m->flags->abort) {
         print_taken_back(m, &result);
-    } else {
-        status = move_store(&options, &result, error);
-        progress_end();
-        if (status == T4_OK)
-            print_moved(m, &result);
-        if (status == T4_OK)
-            warn_of_outside_branches(m->v,
-                                     find_outside_branches(target, options.timeout_ns),
-                                     object_url(target));
+    } else if (status == T4_OK && m->flags->dry_run) {
+        print_plan(m, &result);
+    } else if (status == T4_OK) {
+        print_moved(m, &result);
+        warn_of_outside_branches(m->v, find_outside_branches(target, options.timeout_ns),
+                                 object_url(target));
     }
     if (status == T4_OK)
         PRINT_FACTS(
@@ -391,7 +338,7 @@ static int
 move(struct invocation *v)
 {
     const struct move_flags *f = v->flags;
-    struct move m = {.v = v, .flags = f, .is_terminal = isatty(STDERR_FILENO) == 1};
+    struct move m = {.v = v, .flags = f};
     struct error error = {0};
     char *to;
     int status;

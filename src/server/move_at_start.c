@@ -111,16 +111,12 @@ move_at_start(const struct run_options *o, const struct backends *b,
     if (st == T4_OK)
         st = open_built_in_store(o, &source, error);
     if (st == T4_OK)
-        st = move_store(
-            &(struct move_options){.env = env_posix(),
-                                   .source = source.store,
-                                   .target = b->store,
-                                   .timeout_ns = o->set.lead.timeout_ns,
-                                   .built_in = true,
-                                   .all_in_store = directory.memory.all_in_store,
-                                   .lock_counter = directory.memory.lock_counter,
-                                   .manifest_counter = directory.memory.manifest_counter},
-            &result, error);
+        st = move_store(&(struct move_options){.env = env_posix(),
+                                               .source = source.store,
+                                               .target = b->store,
+                                               .timeout_ns = o->set.lead.timeout_ns,
+                                               .built_in = &directory.memory},
+                        &result, error);
     backends_close(&source);
     node_directory_release(&directory);
     if (st != T4_OK)
@@ -174,6 +170,7 @@ move_snapshot(const struct first_start *f, struct error *error)
     const struct run_options *o = f->options;
     struct node_directory directory = {0};
     struct backends source = {0};
+    const struct leadership_recollection unserved = {.all_in_store = true};
     struct snapshot_line line;
     struct move_result result;
     t4_status st = hold_unserved(o, &directory, error);
@@ -192,8 +189,7 @@ move_snapshot(const struct first_start *f, struct error *error)
                                                .source = source.store,
                                                .target = f->store,
                                                .timeout_ns = o->set.lead.timeout_ns,
-                                               .built_in = true,
-                                               .all_in_store = true},
+                                               .built_in = &unserved},
                         &result, error);
     backends_close(&source);
     node_directory_release(&directory);

@@ -22,8 +22,6 @@ struct copier_options {
         *extras; /* NULL, or keys up to a NULL: a round puts these into its image */
     /* Optional.  Gets each object that is in place, from several threads at once. */
     void (*copied)(void *arg, uint64_t bytes);
-    /* Optional.  Called a few times a second while the caller's thread waits. */
-    void (*waiting)(void *arg);
     void *arg;
 };
 

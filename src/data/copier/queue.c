@@ -8,7 +8,6 @@
 #include "data/copier/copier_int.h"
 
 #define MEMORY_BYTES ((uint64_t)256 << 20)
-#define PROGRESS_NS UINT64_C(200000000)
 
 struct copy_task {
     struct copier_object object;
@@ -79,7 +78,7 @@ run_task(struct copier *c)
     c->held -= weight(&t->object);
     buffer_free(&t->body);
     mem_free(t);
-    condition_signal(&c->room);
+    condition_broadcast(&c->room);
 }
 
 static void *
@@ -97,17 +96,6 @@ copy_main(void *copier)
     return NULL;
 }
 
-/* [lock, released meanwhile] */
-static void
-wait_and_tell(struct copier *c)
-{
-    condition_wait_for(&c->room, &c->lock, PROGRESS_NS);
-    mutex_unlock(&c->lock);
-    if (c->options.waiting != NULL)
-        c->options.waiting(c->options.arg);
-    mutex_lock(&c->lock);
-}
-
 t4_status
 copier_add_body(struct copier *c, const struct copier_object *o, struct buffer *body,
                 struct error *error)
@@ -122,7 +110,7 @@ copier_add_body(struct copier *c, const struct copier_object *o, struct buffer *
     mutex_lock(&c->lock);
     while (c->queued == COPIER_QUEUE ||
            (c->held > 0 && c->held + weight(o) > c->options.memory_bytes))
-        wait_and_tell(c);
+        condition_wait(&c->room, &c->lock);
     c->held += weight(o);
     c->queue[(c->first + c->queued++) % COPIER_QUEUE] = t;
     if (c->n_threads < c->max_threads && c->n_threads < c->queued + c->running)
@@ -149,7 +137,7 @@ copier_wait(struct copier *c, t4_status status, struct error *error)
     mutex_lock(&c->lock);
     note_result(c, status, error);
     while (c->queued + c->running > 0)
-        wait_and_tell(c);
+        condition_wait(&c->room, &c->lock);
     if ((status = c->failure.status) != T4_OK)
         *error = c->failure;
     c->failure.status = T4_OK;

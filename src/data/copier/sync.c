@@ -11,6 +11,7 @@
 struct sync_entry {
     struct copier_sync *sync;
     uint64_t listed, copied; /* versions, as hashes of their tags; 0: unknown */
+    uint64_t bytes;          /* of the copy */
     bool is_listed, is_at_target;
     size_t length;
     uint8_t key[];
@@ -34,7 +35,7 @@ new_sync_entry(struct copier_sync *s, struct t4_slice key, bool is_at_target)
     return e;
 }
 
-/* --- one object of a source in use -------------------------------------------------- */
+/* --- one object --------------------------------------------------------------------- */
 
 /* The version is read before the confirmation, so a late swap cannot hit the live store. */
 static t4_status
@@ -52,7 +53,8 @@ bring_up_to_date(struct copier *c, struct sync_entry *e, struct t4_slice key,
     status = copier_get_version(c, key, &old, &version, error);
     if (status == T4_OK &&
         (version.tag_length == 0 || !slice_equal(buffer_slice(&old), body)) &&
-        (status = e->sync->confirm(e->sync->arg, error)) == T4_OK)
+        (status = e->sync->confirm(e->sync->arg, key, buffer_slice(&old), error)) ==
+            T4_OK)
         status = copier_swap(c, key, body, &version, error);
     buffer_free(&old);
     return status;
@@ -75,7 +77,7 @@ sync_copy(struct copier *c, struct copier_object o, struct buffer *body,
     if (status == T4_E_NOTFOUND) { /* the listing must agree (I8) */
         if (e->is_listed)
             return T4_OK;
-        if ((status = s->confirm(s->arg, error)) == T4_OK)
+        if ((status = s->confirm(s->arg, o.key, slice_str(""), error)) == T4_OK)
             status = copier_remove(c, &o.key, 1, error);
         e->is_at_target = status != T4_OK;
         return status;
@@ -86,6 +88,7 @@ sync_copy(struct copier *c, struct copier_object o, struct buffer *body,
     if (status != T4_OK)
         return status;
     s->edit(s->arg, o.key, body);
+    e->bytes = body->len;
     status = bring_up_to_date(c, e, o.key, buffer_slice(body), error);
     if (status == T4_OK && is_as_listed)
         e->copied = e->listed;
@@ -108,20 +111,30 @@ next_selected(struct copier *c, struct copier_sync *s, struct object_cursor *l,
     return status;
 }
 
+/* An earlier copy still counts if the target lists it with its size. */
 static t4_status
 learn_target(struct copier *c, struct copier_sync *s, struct error *error)
 {
     struct object_cursor l = {.store = c->options.target};
+    struct copier_sync before = {.entries = s->entries};
     t4_status status;
 
-    copier_sync_free(s);
-    while ((status = next_selected(c, s, &l, error)) == T4_OK && !l.has_ended) {
-        void *e = new_sync_entry(s, buffer_slice(&l.key), true);
+    s->entries = (struct buffer){};
+    for (size_t i = 0;
+         (status = next_selected(c, s, &l, error)) == T4_OK && !l.has_ended;) {
+        struct sync_entry *e = new_sync_entry(s, buffer_slice(&l.key), true), *old;
+        int order = -1;
 
-        buffer_append(&s->entries, &e, sizeof e);
+        for (; order < 0 && (old = entry_at(&before.entries, i)) != nullptr;
+             i += order <= 0)
+            order = slice_compare(slice_of(old->key, old->length), buffer_slice(&l.key));
+        e->bytes = l.bytes;
+        e->copied = order == 0 && old->bytes == l.bytes ? old->copied : 0;
+        buffer_append(&s->entries, &e, sizeof(void *));
     }
+    copier_sync_free(&before);
     object_cursor_free(&l);
-    s->has_begun = status == T4_OK;
+    s->knows_target = status == T4_OK;
     return status;
 }
 
@@ -136,7 +149,7 @@ queue_if_changed(struct copier *c, struct sync_entry *e, const struct object_cur
                               s->cluster_id,
                               s->lineage,
                               e->is_at_target,
-                              s->confirm != NULL ? e : NULL};
+                              e};
     struct branch_folder folder;
     uint8_t hash[SHA256_BYTES] = {0};
 
@@ -146,9 +159,9 @@ queue_if_changed(struct copier *c, struct sync_entry *e, const struct object_cur
     e->is_listed = l != NULL;
     s->objects += e->is_listed;
     s->bytes += o.bytes;
-    if (e->is_listed ? e->listed != 0 && e->listed == e->copied : s->confirm == NULL)
+    if (e->listed != 0 && e->listed == e->copied)
         return T4_OK;
-    if (s->confirm != NULL && branch_folder_parse(o.key, &folder))
+    if (branch_folder_parse(o.key, &folder))
         o.lineage = folder.id;
     s->changes++;
     return copier_add(c, &o, error);
@@ -158,7 +171,7 @@ t4_status
 copier_sync(struct copier *c, struct copier_sync *s, struct error *error)
 {
     struct object_cursor l = {.store = c->options.source};
-    t4_status status = s->has_begun ? T4_OK : learn_target(c, s, error);
+    t4_status status = s->knows_target ? T4_OK : learn_target(c, s, error);
     struct buffer old = s->entries;
 
     s->entries = (struct buffer){0};

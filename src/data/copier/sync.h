@@ -17,18 +17,19 @@ struct copier_sync {
     /* Gets each key of the source, and at first of the target.  NOTFOUND: leave it alone. */
     t4_status (*select)(void *arg, struct t4_slice key, struct error *error);
     /*
-     * Both are NULL for a source at rest; nothing is then replaced or removed.  Otherwise several
-     * threads call edit() with each object read, and confirm() before they replace or remove one.
+     * Several threads call edit() with each object read, and confirm() before they replace the
+     * bytes `old` at the target.  Those are empty if the object is to be removed.
      */
     void (*edit)(void *arg, struct t4_slice key, struct buffer *body);
-    t4_status (*confirm)(void *arg, struct error *error);
+    t4_status (*confirm)(void *arg, struct t4_slice key, struct t4_slice old,
+                         struct error *error);
     void *arg;
 
+    bool knows_target; /* clear it, and the next pass looks for changes there too */
     uint64_t objects, bytes, changes; /* of the last pass */
     _Atomic bool is_inexact;          /* its listing was outdated or wrong */
     struct buffer last;               /* the key at which that ended */
     struct buffer entries;            /* private */
-    bool has_begun;
 };
 
 /* One pass.  Later ones may use another copier of the same stores. */

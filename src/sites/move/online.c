@@ -3,35 +3,299 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "sites/move/online.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/env/lazy.h"
+#include "base/hints.h"
 #include "base/log.h"
-#include "base/memory.h"
 #include "base/units.h"
+#include "fleet/reseed.h"
 #include "format/servers.h"
+#include "log/objectlog/hosted.h"
+#include "log/route/route.h"
 #include "node/cluster.h"
 #include "node/reseed.h"
-#include "sites/move/online_int.h"
+#include "sites/move/shipment.h"
 
-#define ATTEMPTS 10u
+#define PAUSE_MS 1400u /* leaves the servers time to resume within 2 s */
+#define UPLOAD_PAUSE_MS 10000u
 #define LOOK_NS (SECOND / 2)
 #define GLANCE_NS (5 * SECOND) /* for a store that may be gone */
 #define ANSWER_NS (15 * SECOND)
 #define ANSWER_BYTES 40u
 #define ARRIVED UINT64_C(2) /* the last answer; questions are odd */
 
+enum mover_view {
+    VIEW_WATCH,
+    VIEW_OWN,
+    VIEW_ROOT_SOURCE,
+    VIEW_ROOT_TARGET,
+    VIEW_TENANT_SOURCE,
+    VIEW_TENANT_TARGET,
+    MOVER_VIEWS
+};
+
+struct mover {
+    struct mover_options options;
+    struct lazy_thread watch;
+    uint64_t answered; /* [watch] */
+    bool has_settled;  /* [watch] */
+
+    struct mutex lock;
+    struct condition stopped;
+    struct object_store *view[MOVER_VIEWS]; /* [lock to set] a stop cancels them */
+    _Atomic bool is_stopping;
+    _Atomic int n_aborts; /* that wait for their turn */
+};
+
+/* A database with its branches.  Only the root and one tenant are open at a time. */
+struct served {
+    struct shipment shipment;
+    struct online *online;
+    struct catalog_place place; /* of a tenant */
+    struct object_store *store; /* an open tenant's, with its route */
+    bool is_finished;
+};
+
+/* One run of the move. */
+struct online {
+    struct mover *mover;
+    struct online_report *report;
+    struct task *task;
+    uint64_t run;          /* 0: it aborts the move */
+    struct shipment *root; /* main, or the catalog */
+    struct buffer tenants; /* pointers to their shipments */
+
+    /* Of the root. */
+    struct node *node;
+    struct object_store *store;
+    struct node_directory_view identity;
+};
+
 typedef t4_status shipment_step(struct shipment *s, struct error *error);
+
+static struct served *
+served(struct shipment *s)
+{
+    return container_of(s, struct served, shipment);
+}
+
+/* Puts a new view of `store` into the slot, and returns it.  NULL only closes the old one. */
+static struct object_store *
+mover_set_view(struct mover *m, enum mover_view slot, struct object_store *store)
+{
+    struct object_store *old = m->view[slot];
+
+    if (store != NULL) {
+        store = object_view(store, object_folder(store));
+        object_cancel_alone(store);
+    }
+    mutex_lock(&m->lock);
+    m->view[slot] = store;
+    if (m->is_stopping && store != NULL)
+        object_cancel(store);
+    mutex_unlock(&m->lock);
+    object_close(old);
+    return store;
+}
+
+/* CANCELLED: the server stops, or an abort waits. */
+static t4_status
+online_pause(const struct online *o, uint64_t ns, struct error *error)
+{
+    struct mover *m = o->mover;
+
+    mutex_lock(&m->lock);
+    if (ns > 0 && !m->is_stopping)
+        condition_wait_for(&m->stopped, &m->lock, ns);
+    mutex_unlock(&m->lock);
+    if (m->is_stopping || (m->n_aborts > 0 && o->run != 0))
+        return error_set(error, T4_E_CANCELLED, "%s",
+                         m->is_stopping ? "the server is stopping"
+                                        : "the move was aborted");
+    return T4_OK;
+}
+
+/* --- locks -------------------------------------------------------------------------- */
+
+/* Only a command lets go by itself, so nothing else is worth another attempt. */
+static t4_status
+refuse_branch_server(struct shipment *s, struct branch_folder folder,
+                     const struct lock_object *l, struct error *error)
+{
+    struct object_store *view = object_view(s->source, folder);
+    const struct ancestry *a;
+
+    if (object_ancestry(view, &a, error) != T4_OK) {
+        error->status = T4_E_BUSY; /* it may have been removed just now */
+    } else {
+        error_set(error,
+                  strcmp(l->address, TEMPORARY_HOLDER) == 0 ? T4_E_BUSY
+                                                            : T4_E_PRECONDITION,
+                  "branch %s: %.200s holds it, and is not one of these servers", a->name,
+                  l->address);
+        error_hint(error, BRANCH_SERVER_HINT, a->name);
+        if (s->is_tenant)
+            error_wrap(error, "database %s", served(s)->place.name);
+    }
+    object_close(view);
+    return error->status;
+}
+
+/* The servers that have answered lead their own database and the hosted ones. */
+static t4_status
+check_holder(struct shipment *s, struct t4_slice key, struct t4_slice text,
+             struct error *error)
+{
+    struct branch_folder folder = {0};
+    struct lock_object l;
+
+    if (lock_decode(text, &l) != T4_OK) {
+        error_set(error, T4_E_CORRUPT, "the object %.*s of %s is damaged",
+                  SLICE_ARGS(key), object_url(s->source));
+        return error_hint(error, RECOVER_HINT);
+    }
+    if (!l.released && l.n_members == 0 && l.rule == RULE_OBJECT)
+        s->patience_ms = PAUSE_MS; /* a freeze holds up its clients */
+    branch_folder_parse(key, &folder);
+    if (l.released || l.move != MOVE_NONE || lock_is_hosted(&l) ||
+        (!s->is_tenant && folder.id == object_folder(served(s)->online->store).id))
+        return T4_OK;
+    if (folder.id != 0)
+        return refuse_branch_server(s, folder, &l, error);
+    error_set(error, T4_E_BUSY,
+              "%.200s holds %.*s of %s, and is not one of these servers", l.address,
+              SLICE_ARGS(key), object_url(s->source));
+    return error_hint(error,
+                      "stop it cleanly; t4 branch list shows who serves each branch");
+}
+
+/* Fails as a mark would if a branch has a server of its own. */
+static t4_status
+check_branch_lock(struct shipment *s, struct t4_slice key, struct buffer *text,
+                  enum move_state, struct error *error)
+{
+    return slice_equal(key, slice_str(LOCK_KEY)) ||
+                   check_holder(s, key, buffer_slice(text), error) == T4_OK
+               ? T4_E_EXISTS
+               : error->status;
+}
+
+/* The move is decided, so failures do not matter. */
+static void
+name_outside_branches(struct shipment *s, struct t4_slice lock_key)
+{
+    const struct online_report *report = served(s)->online->report;
+    struct buffer key = {}, text = {};
+    struct registry r = {};
+
+    buffer_printf(&key, "%.*s" REGISTRY_KEY, (int)(lock_key.len - strlen(LOCK_KEY)),
+                  (const char *)lock_key.data);
+    if (copier_get(s->copier, s->source, buffer_slice(&key), BRANCH_OBJECT_MAX, &text,
+                   &(struct error){}) != T4_OK ||
+        registry_decode(buffer_slice(&text), &r) != T4_OK)
+        registry_free(&r);
+    for (size_t i = 0; i < r.n; i++)
+        if (r.line[i].is_outside && branch_is_ready(&r.line[i]))
+            report->outside_branch(report->arg, served(s)->place.name, r.line[i].name);
+    registry_free(&r);
+    buffer_free(&text);
+    buffer_free(&key);
+}
+
+/* The holder's next swap must still succeed, so only the mark changes. */
+static t4_status
+edit_held_lock(struct shipment *s, struct t4_slice key, struct buffer *text,
+               enum move_state mark, struct error *error)
+{
+    if (mark == MOVE_BEGUN && check_holder(s, key, buffer_slice(text), error) != T4_OK)
+        return error->status;
+    if (mark == MOVE_DONE)
+        name_outside_branches(s, key);
+    return transit_mark(text, mark, shipment_to(s)) ? T4_OK : T4_E_EXISTS;
+}
+
+/* --- shipments ---------------------------------------------------------------------- */
+
+static t4_status
+check_cancelled(struct shipment *s, struct error *error)
+{
+    return online_pause(served(s)->online, 0, error);
+}
+
+static struct shipment *
+new_shipment(struct online *o, const struct catalog_place *tenant)
+{
+    struct served *d = mem_alloc(sizeof *d);
+
+    *d = (struct served){
+        .shipment = {.timeout_ns = o->mover->options.set->lead.timeout_ns,
+                     .run = o->run,
+                     .claim = {o->identity.cluster_id, o->identity.lineage},
+                     .has_servers = true,
+                     .is_tenant = tenant != nullptr,
+                     .edit_lock = edit_held_lock,
+                     .check_cancelled = check_cancelled},
+        .online = o};
+    if (tenant != nullptr)
+        d->place = *tenant;
+    return &d->shipment;
+}
+
+static struct object_store *
+set_view_of(struct shipment *s, enum mover_view of_root, struct object_store *store)
+{
+    return mover_set_view(served(s)->online->mover, of_root + 2 * s->is_tenant, store);
+}
+
+/* Close it even after a failure. */
+static t4_status
+open_shipment(struct shipment *s, struct error *error)
+{
+    struct served *d = served(s);
+    struct route_view route;
+
+    if (s->is_tenant && fleet_open_store(d->online->mover->options.fleet, d->place.url,
+                                         d->place.seal_key, &d->store, error) != T4_OK)
+        return error_wrap(error, "cannot move the database %s", d->place.name);
+    if (!route_look(s->is_tenant ? d->store : d->online->store, &route))
+        return error_set(error, T4_E_PRECONDITION,
+                         "another command has finished this move");
+    shipment_open(s, set_view_of(s, VIEW_ROOT_SOURCE, route.source),
+                  set_view_of(s, VIEW_ROOT_TARGET, route.target));
+    return T4_OK;
+}
+
+static void
+close_shipment(struct shipment *s)
+{
+    copier_free(s->copier);
+    s->copier = nullptr;
+    s->source = set_view_of(s, VIEW_ROOT_SOURCE, nullptr);
+    s->target = set_view_of(s, VIEW_ROOT_TARGET, nullptr);
+    object_close(served(s)->store);
+    served(s)->store = nullptr;
+}
+
+static void
+free_shipment(struct shipment *s)
+{
+    copier_sync_free(&s->sync);
+    mem_free(served(s));
+}
 
 static t4_status
 with_attempts(struct shipment *s, shipment_step *step, struct error *error)
 {
     t4_status status = step(s, error);
 
-    for (unsigned i = 1; i < ATTEMPTS && status == T4_E_BUSY; i++) {
+    for (unsigned i = 1; i < MOVE_ATTEMPTS && status == T4_E_BUSY; i++) {
         if (s->is_taken) /* ends our freeze */
-            shipment_take(s, &(struct error){0});
-        if ((status = online_pause(s->online, LOOK_NS, error)) == T4_OK)
+            (void)shipment_take(s, &(struct error){0});
+        if ((status = online_pause(served(s)->online, LOOK_NS, error)) == T4_OK)
             status = step(s, error);
     }
     return status;
@@ -146,7 +410,7 @@ await_answers(struct online *o, uint64_t wanted, struct error *error)
         } else {
             error_set(error, T4_E_PRECONDITION,
                       "the server %s (%" PRIx64 ") has not answered in %s",
-                      list.server[i].name, list.server[i].id, o->root->to);
+                      list.server[i].name, list.server[i].id, shipment_to(o->root));
             status =
                 error_hint(error, "run it with the same --next-object-store, or remove "
                                   "it; then repeat the command");
@@ -159,14 +423,15 @@ await_answers(struct online *o, uint64_t wanted, struct error *error)
 static t4_status
 ask_servers(struct shipment *root, struct error *error)
 {
-    struct env *env = root->online->mover->options.env;
+    struct online *o = served(root)->online;
+    struct env *env = o->mover->options.env;
     struct transit *t = &root->transit;
     t4_status status;
 
     env->random(env->state, &t->question, sizeof t->question);
     t->question |= 1;
     status = shipment_write(root, TRANSIT_OPEN, error);
-    return status == T4_OK ? await_answers(root->online, t->question, error) : status;
+    return status == T4_OK ? await_answers(o, t->question, error) : status;
 }
 
 /* --- tenants ------------------------------------------------------------------------ */
@@ -201,10 +466,10 @@ add_shipment(void *online, struct t4_slice record, struct error *error)
                           "detach it, move it by itself, and attach it afterwards");
     }
     for (size_t i = 0; (s = tenant_at(o, i)) != NULL; i++)
-        if (s->place.id == place.id && strcmp(s->place.url, place.url) == 0)
+        if (served(s)->place.id == place.id &&
+            strcmp(served(s)->place.url, place.url) == 0)
             return T4_OK;
-    s = shipment_new(o);
-    s->place = place;
+    s = new_shipment(o, &place);
     buffer_append(&o->tenants, &s, sizeof(void *));
     return T4_OK;
 }
@@ -223,21 +488,6 @@ find_tenants(struct online *o, struct error *error)
     return server->list_records(server->arg, add_shipment, o, error);
 }
 
-/* Leaves the source usable for commands, unless another run is at work. */
-static t4_status
-withdraw(struct shipment *s, struct error *error)
-{
-    t4_status status = shipment_read(s, error);
-
-    if (status != T4_OK || s->transit.counter == 0 || s->transit.phase == TRANSIT_MOVED ||
-        (s->online->run != 0 && s->transit.run != 0 && s->transit.run != s->online->run))
-        return status;
-    s->transit.run = s->transit.question = 0;
-    status = shipment_write(s, TRANSIT_OPEN, error);
-    return status == T4_OK && !s->transit.is_split ? shipment_mark(s, MOVE_NONE, error)
-                                                   : status;
-}
-
 static t4_status
 each_unmoved_tenant(struct online *o, shipment_step *step, const char *verb,
                     struct error *error)
@@ -248,15 +498,15 @@ each_unmoved_tenant(struct online *o, shipment_step *step, const char *verb,
     for (size_t i = 0; status == T4_OK && (s = tenant_at(o, i)) != NULL; i++) {
         char text[TASK_STEP_BYTES];
 
-        if (s->is_finished)
+        if (served(s)->is_finished)
             continue;
         snprintf(text, sizeof text, "%s database %zu of %zu", verb, i + 1,
                  o->tenants.len / sizeof(void *));
         task_step(o->task, text, TASK_BYTES, 0);
-        if ((status = shipment_open(s, error)) == T4_OK &&
+        if ((status = open_shipment(s, error)) == T4_OK &&
             (status = with_attempts(s, step, error)) != T4_OK)
-            withdraw(s, &(struct error){0});
-        shipment_close(s);
+            (void)shipment_withdraw(s, &(struct error){0});
+        close_shipment(s);
     }
     return status == T4_E_BUSY ? (error->status = T4_E_PRECONDITION) : status;
 }
@@ -270,43 +520,60 @@ is_pending(const struct shipment *s, t4_status status)
 }
 
 static t4_status
+take_and_reserve(struct shipment *s, struct error *error)
+{
+    t4_status status = shipment_take(s, error);
+
+    return is_pending(s, status) ? shipment_reserve(s, error) : status;
+}
+
+static t4_status
+check_branches(struct shipment *s, struct error *error)
+{
+    return shipment_mark(s, check_branch_lock, MOVE_BEGUN, error);
+}
+
+static t4_status
 check_tenant(struct shipment *s, struct error *error)
 {
     t4_status status = shipment_read(s, error);
 
-    return is_pending(s, status) ? shipment_check_branches(s, error) : status;
+    return is_pending(s, status) ? check_branches(s, error) : status;
 }
 
 static t4_status
 copy_tenant_ahead(struct shipment *s, struct error *error)
 {
-    t4_status status = shipment_take(s, error);
+    t4_status status = take_and_reserve(s, error);
 
     return is_pending(s, status) ? shipment_copy(s, error) : status;
 }
 
 static t4_status
-switch_tenant(struct shipment *s, struct error *error)
+switch_database(struct shipment *s, struct error *error)
 {
-    t4_status status = shipment_take(s, error);
+    t4_status status = take_and_reserve(s, error);
 
+    s->patience_ms = UPLOAD_PAUSE_MS;
     if (is_pending(s, status) &&
-        (status = shipment_mark(s, MOVE_BEGUN, error)) == T4_OK &&
-        (status = shipment_copy(s, error)) == T4_OK)
+        (status = shipment_mark(s, s->edit_lock, MOVE_BEGUN, error)) == T4_OK)
         status = shipment_switch(s, error);
-    return status == T4_OK ? shipment_finish(s, error) : status;
+    if (status == T4_OK)
+        status = shipment_finish(s, error);
+    served(s)->is_finished = status == T4_OK;
+    return status;
 }
 
 static t4_status
 copy_all_ahead(struct shipment *root, struct error *error)
 {
-    struct online *o = root->online;
-    t4_status status = shipment_take(root, error);
+    struct online *o = served(root)->online;
+    t4_status status = take_and_reserve(root, error);
 
     if (!is_pending(root, status) ||
         (status = object_probe(root->target, slice_str(PROBE_PREFIX), error)) != T4_OK ||
         (status = find_tenants(o, error)) != T4_OK ||
-        (status = shipment_check_branches(root, error)) != T4_OK ||
+        (status = check_branches(root, error)) != T4_OK ||
         (status = each_unmoved_tenant(o, check_tenant, "checking", error)) != T4_OK ||
         (status = ask_servers(root, error)) != T4_OK ||
         (status = each_unmoved_tenant(o, copy_tenant_ahead, "copying", error)) != T4_OK)
@@ -325,7 +592,7 @@ shut_others_out(struct shipment *root, struct error *error)
     t4_status status = shipment_take(root, error);
 
     if (is_pending(root, status) && (status = ask_servers(root, error)) == T4_OK &&
-        (status = shipment_mark(root, MOVE_BEGUN, error)) == T4_OK)
+        (status = shipment_mark(root, root->edit_lock, MOVE_BEGUN, error)) == T4_OK)
         status = ask_servers(root, error);
     return status;
 }
@@ -334,46 +601,40 @@ shut_others_out(struct shipment *root, struct error *error)
 static t4_status
 switch_all_tenants(struct shipment *root, struct error *error)
 {
-    struct online *o = root->online;
+    struct online *o = served(root)->online;
     t4_status status;
 
     root->transit.is_split = true;
     if ((status = shipment_write(root, TRANSIT_OPEN, error)) != T4_OK ||
         (status = find_tenants(o, error)) != T4_OK ||
-        (status = each_unmoved_tenant(o, switch_tenant, "switching", error)) != T4_OK ||
+        (status = each_unmoved_tenant(o, switch_database, "switching", error)) != T4_OK ||
         (status = shipment_write(root, TRANSIT_CLOSING, error)) != T4_OK ||
         (status = find_tenants(o, error)) != T4_OK)
         return status;
-    return each_unmoved_tenant(o, switch_tenant, "switching", error);
+    return each_unmoved_tenant(o, switch_database, "switching", error);
 }
 
 static t4_status
 switch_root(struct shipment *root, struct error *error)
 {
+    struct online *o = served(root)->online;
     t4_status status = shipment_take(root, error);
 
-    if (is_pending(root, status) && root->online->mover->options.set->fleet.enabled)
+    if (is_pending(root, status) && o->mover->options.set->fleet.enabled)
         status = switch_all_tenants(root, error);
-    task_step(root->online->task, "switching to the new store", TASK_BYTES, 0);
-    if (is_pending(root, status) &&
-        (status = shipment_mark(root, MOVE_BEGUN, error)) == T4_OK &&
-        (status = shipment_copy(root, error)) == T4_OK)
-        status = shipment_switch(root, error);
-    return status == T4_OK ? shipment_finish(root, error) : status;
+    task_step(o->task, "switching to the new store", TASK_BYTES, 0);
+    return status == T4_OK ? switch_database(root, error) : status;
 }
 
 static t4_status
 move_online(struct online *o, struct error *error)
 {
-    struct env *env = o->mover->options.env;
     t4_status status;
 
-    env->random(env->state, &o->run, sizeof o->run);
-    o->run |= 1;
     if ((status = with_attempts(o->root, copy_all_ahead, error)) != T4_OK ||
         (status = with_attempts(o->root, shut_others_out, error)) != T4_OK ||
         (status = with_attempts(o->root, switch_root, error)) != T4_OK) {
-        with_attempts(o->root, withdraw, &(struct error){0});
+        with_attempts(o->root, shipment_withdraw, &(struct error){0});
         return status;
     }
     return await_answers(o, ARRIVED, error) == T4_OK
@@ -395,7 +656,7 @@ static t4_status
 abort_online(struct online *o, struct error *error)
 {
     const struct transit *t = &o->root->transit;
-    t4_status status = with_attempts(o->root, withdraw, error);
+    t4_status status = with_attempts(o->root, shipment_withdraw, error);
 
     return status == T4_OK && (t->is_split || t->phase == TRANSIT_MOVED)
                ? refuse_abort(error)
@@ -413,18 +674,18 @@ run_online(struct online *o, t4_status (*work)(struct online *, struct error *),
     if ((o->node = fleet_borrow_node(m->options.fleet, "", &use)) == NULL)
         return error_set(error, T4_E_UNAVAILABLE, "the server is stopping");
     o->store = mover_set_view(m, VIEW_OWN, m->options.store);
-    o->root = shipment_new(o);
     status = node_directory_look(m->options.env, m->options.own_dir, &o->identity, error);
+    o->root = new_shipment(o, nullptr);
     if (node_options_of(o->node)->standby != NULL) {
         error_set(error, T4_E_PRECONDITION, "this server belongs to a standby");
         status = error_hint(error, "start a new standby in the other store instead");
     }
-    if (status == T4_OK && (status = shipment_open(o->root, error)) == T4_OK)
+    if (status == T4_OK && (status = open_shipment(o->root, error)) == T4_OK)
         status = work(o, error);
-    shipment_close(o->root);
-    shipment_free(o->root);
+    close_shipment(o->root);
+    free_shipment(o->root);
     for (size_t i = 0; tenant_at(o, i) != NULL; i++)
-        shipment_free(tenant_at(o, i));
+        free_shipment(tenant_at(o, i));
     buffer_free(&o->tenants);
     fleet_leave(&use);
     return status == T4_E_BUSY ? (error->status = T4_E_PRECONDITION) : status;
@@ -437,6 +698,8 @@ mover_run(struct mover *m, struct online_report *report, struct error *error)
 {
     struct online o = {.mover = m, .report = report, .task = task_current()};
 
+    m->options.env->random(m->options.env->state, &o.run, sizeof o.run);
+    o.run |= 1;
     return m->options.next_store != NULL ? run_online(&o, move_online, error) : T4_OK;
 }
 
