@@ -107,25 +107,38 @@ compare_servers(struct exam *e, const json_t *servers, int64_t took_ms)
         }
 }
 
-/* The leader knows best what its writes wait for.  A standby speaks only for want of others. */
+/*
+ * The leader knows best what its writes wait for, but not that another server shares the
+ * store's disk.  A standby speaks only for want of others.
+ */
+static int
+promise_rank(const json_t *server)
+{
+    const json_t *promise = json_object_get(server, "promise");
+
+    if (promise == nullptr || is_standby(server))
+        return promise != nullptr;
+    return 2 +
+           json_equal(json_object_get(server, "leader_id"),
+                      json_object_get(server, "member_id")) +
+           2 * (strcmp(member_text(promise, "one_server_loses"), "everything") == 0);
+}
+
+/* It does not depend on which server was asked, so the name breaks a tie. */
 static json_t *
 promise_of(const json_t *servers)
 {
-    json_t *best = NULL;
-    int best_rank = -1;
+    const json_t *best = json_array_get(servers, 0);
 
-    for (size_t i = 0; i < json_array_size(servers); i++) {
+    for (size_t i = 1; i < json_array_size(servers); i++) {
         const json_t *s = json_array_get(servers, i);
-        int rank = is_standby(s) ? 0
-                                 : 1 + json_equal(json_object_get(s, "leader_id"),
-                                                  json_object_get(s, "member_id"));
+        int lead = promise_rank(s) - promise_rank(best);
 
-        if (json_object_get(s, "promise") != NULL && rank > best_rank) {
-            best = json_object_get(s, "promise");
-            best_rank = rank;
-        }
+        if (lead > 0 ||
+            (lead == 0 && strcmp(member_text(s, "name"), member_text(best, "name")) < 0))
+            best = s;
     }
-    return best;
+    return json_object_get(best, "promise");
 }
 
 /* A server is in several pairs, and each endpoint of its cluster repeats its findings. */

@@ -47,13 +47,20 @@ shared_settings_of(const struct exam *e, const struct settings *given)
 static json_t *
 own_promise(const struct service *service)
 {
+    json_t *failures = json_array();
     struct stakes s;
 
     service_stakes(service, &s);
-    return json_pack("{ss ss sI ss sb ss}", "text", s.promise, "setup", s.setup,
+    for (const struct failure_cost *f = s.failure; f < s.failure + N_FAILURE_COSTS; f++)
+        if (f->event != nullptr)
+            CHECK(json_array_append_new(
+                      failures,
+                      json_pack("{ss ss ss sb}", "event", f->event, "loses", f->loses,
+                                "outcome", f->outcome, "alarming", f->is_alarming)) == 0);
+    return json_pack("{ss ss sI ss sb ss so}", "text", s.promise, "setup", s.setup,
                      "servers", (json_int_t)s.n_servers, "one_server_loses",
                      s.one_server_loses, "survives_one_server", s.survives_one_server,
-                     "all_disks_lose", s.all_disks_lose);
+                     "all_disks_lose", s.all_disks_lose, "failures", failures);
 }
 
 int64_t

@@ -39,6 +39,8 @@ static const char *const problem_texts[N_HEALTH_CHECKS] = {
     [FOUND_DATABASE_LEADERLESS] = "has no leader",
     [FOUND_DATABASE_CORRUPT] = "has a corruption alarm, and refuses writes",
     [FOUND_DATABASE_FULL] = "has run out of space, and refuses puts",
+    [FOUND_DATABASE_LOCKED] =
+        "refuses all clients, because its authentication is required but off",
     [FOUND_DATABASE_UPLOADS] = "cannot upload",
     [FOUND_DATABASE_ALONE] = "has no follower, so each commit costs a store request",
     [FOUND_DATABASE_NEARLY_FULL] = "is nearly full",
@@ -72,6 +74,8 @@ examine_tenant(void *all, const char *name, const struct tenant_health *h)
         add_suspect(all, FOUND_DATABASE_FULL, name, h);
     else if (h->quota_share > health_checks[FOUND_DATABASE_NEARLY_FULL].limit)
         add_suspect(all, FOUND_DATABASE_NEARLY_FULL, name, h);
+    if (h->has[TENANT_LOCKED])
+        add_suspect(all, FOUND_DATABASE_LOCKED, name, nullptr);
     if (h->is_unprotected)
         add_suspect(all, FOUND_DATABASE_UNPROTECTED, name, NULL);
     else
@@ -141,6 +145,8 @@ suggest_for_tenant(json_t *f, const struct suspect *s)
         finding_command(f, "t4 database set %s --disarm", s->name);
     else if (s->check == FOUND_DATABASE_UNPROTECTED)
         finding_command(f, "t4 database set %s --no-auth=false", s->name);
+    else if (s->check == FOUND_DATABASE_LOCKED)
+        finding_command(f, "t4 database set %s --no-auth", s->name);
     else if (s->check == FOUND_DATABASE_DAMAGED)
         finding_command(f, "t4 recover");
     else

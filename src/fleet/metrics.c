@@ -290,7 +290,7 @@ render_open(const struct meters *all, bool with_names, struct buffer *out)
 }
 
 static const char *const problems[TENANT_PROBLEMS] = {"no_space", "corrupt",
-                                                      "missing_data"};
+                                                      "missing_data", "locked"};
 
 struct tenant_series {
     uint32_t most; /* of each kind */

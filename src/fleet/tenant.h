@@ -26,6 +26,7 @@ enum tenant_problem {
     TENANT_NO_SPACE,
     TENANT_CORRUPT,
     TENANT_MISSING_DATA,
+    TENANT_LOCKED, /* its authentication is required but off, so it refuses all clients */
     TENANT_PROBLEMS
 };
 

@@ -152,6 +152,7 @@ static const struct rest_field database_fields[] = {
     OPTIONAL("problem", TEXT, "Why it has failed, is invalid, or has not been deleted."),
     INCLUDE(load_fields),
     OPTIONAL("alarms", TEXT, "Up to 16 alarms, such as `NOSPACE` or `CORRUPT in BRANCH`.", .list = true),
+    OPTIONAL("auth_enabled", BOOL, "Its authentication is on. If not, it is open with `no_auth`, and refuses all clients without."),
     OPTIONAL("missing_data", BOOL, "The bucket lacks objects of it or of a branch."),
     OPTIONAL("last_failure", TEXT, "Why it last failed on this server, if it has not been awake since."),
     OPTIONAL("effective_quota_bytes", INT, "Its own quota, or else the server's. -1: none.", .min = -1, .max = MOST),

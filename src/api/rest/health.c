@@ -281,6 +281,15 @@ static const struct rest_field promise_fields[] = {
     OPTIONAL("survives_one_server", BOOL, "The other servers then go on serving."),
     REQUIRED("all_disks_lose", TEXT, "The writes that are lost with all disks.",
              .choices = "nothing|not_uploaded|everything"),
+    REQUIRED(
+        "failures", OBJECT,
+        "What each failure would cost at this moment, also while there are findings.",
+        .list = true,
+        .of = FIELDS(
+            REQUIRED("event", TEXT, "Such as `a server's disk is lost`."),
+            REQUIRED("loses", TEXT, "The writes that are lost."),
+            REQUIRED("outcome", TEXT, "What happens then."),
+            OPTIONAL("alarming", BOOL, "It costs more than this set-up is meant to."))),
     {0}};
 
 static const struct rest_field diagnosis_fields[] = {

@@ -15,9 +15,12 @@ fail_missing(struct rest_call *c, const char *verb)
 {
     struct t4_slice key = rest_bytes(c->in, "key");
 
-    rest_fail(
-        c, PROBLEM_NOT_FOUND, "the key \"%.200s\" %s%s", (const char *)key.data, verb,
-        key.data[0] == '/' ? "" : "; if it starts with a slash, put two after /keys");
+    rest_fail(c, PROBLEM_NOT_FOUND, "the key \"%.200s\" %s", (const char *)key.data,
+              verb);
+    if (key.data[0] != '/')
+        rest_set_format(c->out, "detail",
+                        "%s; if it starts with a slash, put two after /keys",
+                        rest_text(c->out, "summary"));
 }
 
 static bool
@@ -109,11 +112,15 @@ fail_precondition(struct rest_call *c, json_t *current)
     if (current == NULL) {
         rest_fail(c, PROBLEM_PRECONDITION,
                   "the key does not exist, so nothing was written");
+        rest_set_text(c->out, "cause", "key-deleted");
         return;
     }
     rest_fail(c, PROBLEM_PRECONDITION,
               "the key exists with ETag " ETAG_FORMAT ", so nothing was written",
               rest_int(current, "mod_revision"));
+    rest_set_text(c->out, "cause",
+                  http_header(c->http, "If-Match") != nullptr ? "key-changed"
+                                                              : "key-exists");
     rest_set(c->out, "current", json_incref(current));
 }
 

@@ -7,6 +7,8 @@
 #include "base/json_writer.h"
 #include "base/usage/usage.h"
 
+#define ADVICE_MARK "; "
+
 const struct problem_type problem_types[PROBLEM_COUNT] = {
 #define PROBLEM(id, ...) [PROBLEM_##id] = {__VA_ARGS__},
 #include "api/rest/problems.tbl"
@@ -25,6 +27,12 @@ const struct rest_field rest_problem_fields[] = {
     REQUIRED("title", TEXT, "The same for all problems of this type."),
     REQUIRED("status", INT, "The HTTP status."),
     REQUIRED("detail", TEXT, "What happened, and what to do."),
+    REQUIRED("summary", TEXT,
+             "Only what happened, for a program that gives its own advice."),
+    OPTIONAL("cause", TEXT,
+             "Tells problems of one type apart: `key-exists`, `key-changed`, "
+             "`key-deleted`, `changed-since`, `undecided-conflicts`, or a value of the "
+             "trailer `t4-cause`."),
     REQUIRED("retryable", BOOL, "The same request may succeed later."),
     OPTIONAL("pointer", TEXT, "The invalid argument, as a JSON pointer."),
     OPTIONAL("limit", TEXT, "The quota or limit that was reached, such as leases."),
@@ -58,20 +66,46 @@ rest_recover(struct rest_call *c)
     json_object_clear(c->out);
 }
 
+static void
+set_summary(struct rest_call *c, const char *text, const char *end)
+{
+    rest_set_bytes(c->out, "summary",
+                   slice_of(text, end != nullptr ? (size_t)(end - text) : strlen(text)));
+}
+
 bool
 rest_fail(struct rest_call *c, enum rest_problem problem, const char *format, ...)
 {
-    char detail[REST_FORMAT_BYTES];
+    char detail[REST_FORMAT_BYTES], summary[REST_FORMAT_BYTES], head[REST_FORMAT_BYTES];
+    const char *advice = strstr(format, ADVICE_MARK);
     va_list args;
 
+    /* The format is cut instead of the text, which may quote a key with a semicolon. */
+    snprintf(head, sizeof head, "%.*s",
+             (int)(advice != nullptr ? (size_t)(advice - format) : strlen(format)),
+             format);
     va_start(args, format);
     vsnprintf(detail, sizeof detail, format, args);
     va_end(args);
+    va_start(args, format);
+#pragma GCC diagnostic push
+#pragma GCC diagnostic ignored "-Wformat-nonliteral"
+    vsnprintf(summary, sizeof summary, head, args);
+#pragma GCC diagnostic pop
+    va_end(args);
     rest_recover(c);
-    c->problem = problem;
-    problem_describe(c->out, problem);
+    rest_retype(c, problem);
     rest_set_text(c->out, "detail", detail);
+    set_summary(c, summary, strstr(summary, HINT_MARK));
     return false;
+}
+
+void
+rest_retype(struct rest_call *c, enum rest_problem problem)
+{
+    c->problem = problem;
+    c->error = ETCD_OK;
+    problem_describe(c->out, problem);
 }
 
 /* --- errors of the layers below ----------------------------------------------------- */
@@ -156,6 +190,14 @@ without_prefix(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : text;
 }
 
+/* A script's own message is never cut. */
+static bool
+is_from_script(enum failure_cause cause)
+{
+    return cause == CAUSE_SCRIPT_ERROR || cause == CAUSE_SCRIPT_LIMIT ||
+           cause == CAUSE_SCRIPT_REFUSAL;
+}
+
 static enum rest_problem
 problem_of_report(const struct failure_report *report)
 {
@@ -199,6 +241,7 @@ rest_fail_service(struct rest_call *c, enum etcd_error error,
     const struct failure_report *report = error == ETCD_FAILURE ? failure : NULL;
     const char *text = report != NULL ? report->text : etcd_error_text(error);
     enum rest_problem problem = translations[error].problem;
+    enum failure_cause cause = report != nullptr ? report->cause : CAUSE_OTHER;
     const char *mark = strstr(text, DETAILS_MARK);
 
     if (report != NULL)
@@ -207,9 +250,15 @@ rest_fail_service(struct rest_call *c, enum etcd_error error,
         problem = problem_of_code(etcd_error_code(error));
     if (translations[error].detail != NULL)
         text = translations[error].detail;
-    rest_fail(c, problem, "%s", without_prefix(failure_plain(text), "etcdserver: "));
-    if (report != NULL && report->cause == CAUSE_SCRIPT_REFUSAL && mark != NULL)
+    text = without_prefix(failure_plain(text), "etcdserver: ");
+    rest_fail(c, problem, "%s", text);
+    rest_set_text(c->out, "cause", failure_cause_name(cause));
+    if (cause == CAUSE_SCRIPT_REFUSAL && mark != nullptr) {
+        set_summary(c, text, mark);
         rest_set_details(c, slice_str(mark + strlen(DETAILS_MARK)));
+    } else if (!is_from_script(cause) && strstr(text, HINT_MARK) == nullptr) {
+        set_summary(c, text, strstr(text, ADVICE_MARK));
+    }
     c->error = error;
     return false;
 }
@@ -217,8 +266,12 @@ rest_fail_service(struct rest_call *c, enum etcd_error error,
 void
 rest_name_limit(struct rest_call *c, const struct usage_refusal *refusal)
 {
-    if (c->error == ETCD_OVER_LIMIT || c->error == ETCD_TOO_MANY_REQUESTS)
-        rest_set_text(c->out, "detail", failure_plain(refusal->text));
+    const char *text = failure_plain(refusal->text);
+
+    if (c->error == ETCD_OVER_LIMIT || c->error == ETCD_TOO_MANY_REQUESTS) {
+        rest_set_text(c->out, "detail", text);
+        set_summary(c, text, strstr(text, ADVICE_MARK));
+    }
     rest_set_text(c->out, "limit", usage_pools[refusal->pool].name);
 }
 
@@ -233,6 +286,10 @@ rest_fail_error(struct rest_call *c, const struct error *error)
     case T4_E_UNKNOWN: problem = PROBLEM_UNKNOWN_OUTCOME; break;
     default: problem = problem_of_code(failure_code_of(error->status)); break;
     }
-    return rest_fail(c, problem, "%s%s%s", error->message,
-                     error->hint[0] != '\0' ? "; " : "", error->hint);
+    if (error->hint[0] != '\0')
+        rest_fail(c, problem, "%s; %s", error->message, error->hint);
+    else
+        rest_fail(c, problem, "%s", error->message);
+    rest_set_text(c->out, "cause", failure_cause_name(error->cause));
+    return false;
 }

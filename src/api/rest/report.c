@@ -441,6 +441,8 @@ refuse_plan(struct rest_call *c, const t4_report *r)
                   ", so nothing was restored; ?dry_run lists all such keys",
                   SLICE_ARGS(user), SLICE_ARGS(key),
                   rest_int(c->in, rest_has(c->in, "if_rev") ? "if_rev" : "revision"));
+    rest_set_text(c->out, "cause",
+                  rest_has(c->in, "strategy") ? "undecided-conflicts" : "changed-since");
 }
 
 #define STEPS_LISTED 100000 /* more than an undo takes, so nobody undoes only a part */

@@ -162,12 +162,17 @@ void rest_call_free(struct rest_call *c);
 
 /* --- responses ---------------------------------------------------------------------- */
 
-/* These replace c->out with a problem, and return false.  Say what to do in the text. */
+/*
+ * These replace c->out with a problem, and return false.  The format says what happened, and
+ * after "; " what to do.  The console shows only the first part.
+ */
 bool rest_fail(struct rest_call *c, enum rest_problem problem, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 bool rest_fail_error(struct rest_call *c, const struct error *error);
 bool rest_fail_service(struct rest_call *c, enum etcd_error error,
                        const struct failure_report *failure);
+/* Gives the problem in c->out another type. */
+void rest_retype(struct rest_call *c, enum rest_problem problem);
 extern const struct rest_field rest_problem_fields[];
 #define REST_PROBLEM .of = rest_problem_fields, .title = "Problem"
 /* Forgets the problem, and empties c->out. */

@@ -238,7 +238,7 @@ explain_failed_load(struct rest_call *c, int64_t expected)
 
     if (r != NULL ? (int64_t)r->modules[0]->version != expected
                   : lookup->problem == PROBLEM_NOT_FOUND && expected > 0)
-        rest_fail(c, PROBLEM_PRECONDITION, "%s", rest_text(c->out, "detail"));
+        rest_retype(c, PROBLEM_PRECONDITION);
     rest_call_free(lookup);
 }
 

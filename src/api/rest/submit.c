@@ -212,7 +212,7 @@ refine_problem(struct rest_call *c, const struct travel_request *q,
         problem = PROBLEM_NO_SPACE; /* a retry would fail again */
     else if (code != CODE_UNKNOWN)
         return;
-    rest_fail(c, problem, "%s", rest_text(c->out, "detail"));
+    rest_retype(c, problem);
 }
 
 t4_report *

@@ -3,7 +3,7 @@
  *
  * An awake one is asked directly.  For the time that it sleeps, its leader copies its alarms
  * into the record, where every server finds them.  Only the database's own log decides
- * whether it takes writes.
+ * whether it takes writes.  Whether its authentication is on travels the same way.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -14,6 +14,7 @@
 #include "node/shared_quota.h"
 
 #define MAIN "main"
+#define AUTH_BITS (AUTH_ON | AUTH_OFF)
 #define RECORDED_MAX 64u
 #define SAVE_EVERY_NS MINUTE /* a tenant must not be able to flood the catalog */
 #define SAVE_WAIT_NS (3 * SECOND)
@@ -63,11 +64,51 @@ alarms_find(struct catalog *c, const char *database, json_t *recorded)
     for (size_t at = 0; at < names.len; at += FLEET_NAME_BYTES) {
         const char *name = (const char *)names.data + at;
 
-        member_set_int(alarms, name, member_int(recorded, key_in_record(name)));
+        member_set_int(alarms, name,
+                       member_int(recorded, key_in_record(name)) & ~AUTH_BITS);
         fleet_look(c->fleet, name, ask_awake, alarms);
     }
     buffer_free(&names);
     return alarms;
+}
+
+static bool
+says_auth(int64_t bits, bool no_auth)
+{
+    return (bits & AUTH_BITS) != 0 ? (bits & AUTH_ON) != 0 : !no_auth;
+}
+
+static void
+ask_for_auth(void *has_auth, const struct fleet_view *view)
+{
+    if (view->service != nullptr)
+        *(bool *)has_auth = node_auth_is_enabled(service_node(view->service));
+}
+
+bool
+alarms_has_auth(struct catalog *c, const char *database, const json_t *recorded,
+                bool no_auth)
+{
+    bool has_auth = says_auth(member_int(recorded, MAIN), no_auth);
+
+    fleet_look(c->fleet, database, ask_for_auth, &has_auth);
+    return has_auth;
+}
+
+void
+alarms_keep_auth(struct catalog *c, const struct record *old, struct record *next)
+{
+    json_t *alarms = json_object_get(next->json, "alarms");
+    bool has_auth;
+
+    if (old->tenant.no_auth == next->tenant.no_auth)
+        return;
+    has_auth = alarms_has_auth(c, old->name, alarms, old->tenant.no_auth);
+    if (alarms == nullptr)
+        member_set(next->json, "alarms", alarms = json_object());
+    member_set_int(alarms, MAIN,
+                   (member_int(alarms, MAIN) & ~AUTH_BITS) |
+                       (has_auth ? AUTH_ON : AUTH_OFF));
 }
 
 /* --- recording them ----------------------------------------------------------------- */
@@ -81,7 +122,7 @@ observe(struct catalog *c, const char *name, struct node *n)
     struct node_status status;
     struct listed *l;
     int64_t bits;
-    bool has_room;
+    bool has_room, has_auth = node_auth_is_enabled(n);
 
     node_status(n, &status);
     bits = bits_of(&status);
@@ -95,6 +136,9 @@ observe(struct catalog *c, const char *name, struct node *n)
             bits = (bits & HAS_CORRUPT) | (before & ~HAS_CORRUPT);
         else if (status.nospace)
             bits |= has_room ? before & WAS_FULL : WAS_FULL;
+        bits = (bits & ~AUTH_BITS) | (before & AUTH_BITS);
+        if (strchr(name, '/') == nullptr && says_auth(bits, l->no_auth) != has_auth)
+            bits = (bits & ~AUTH_BITS) | (has_auth ? AUTH_ON : AUTH_OFF);
         if (!node_leads(n)) {
             json_object_del(l->new_alarms, key);
         } else if (bits != before) {

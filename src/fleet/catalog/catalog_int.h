@@ -37,7 +37,7 @@
 struct listed {
     char name[TENANT_NAME_BYTES];
     bool is_ready, never_sleeps, is_stale, has_new_size;
-    bool is_unprotected;  /* as in struct tenant_health */
+    bool no_auth, has_client_ca;
     bool lacks_unit;      /* see record_lacks_unit() */
     uint64_t unit_due_ns; /* of the next attempt to add it */
     bool has_arrived;     /* see arrivals.c */
@@ -384,8 +384,17 @@ t4_status attach_undo(struct work *w);
 
 /* --- alarms.c and losses.c: the tenants' trouble ------------------------------------ */
 
-/* Records store these bits.  WAS_FULL: it has had NOSPACE with over half of its quota in use. */
-enum { HAS_NOSPACE = 1, HAS_CORRUPT = 2, WAS_FULL = 4 };
+/*
+ * Records store these bits.  WAS_FULL: it has had NOSPACE with over half of its quota in use.
+ * Without AUTH_ON or AUTH_OFF, its authentication is off exactly if it has no_auth.
+ */
+enum { HAS_NOSPACE = 1, HAS_CORRUPT = 2, WAS_FULL = 4, AUTH_ON = 8, AUTH_OFF = 16 };
+
+/* Whether the database's own authentication is on, even while it sleeps. */
+bool alarms_has_auth(struct catalog *c, const char *database, const json_t *recorded,
+                     bool no_auth);
+/* Records that in `next`, if its no_auth differs. */
+void alarms_keep_auth(struct catalog *c, const struct record *old, struct record *next);
 
 /* Maps the names of the database and its branches to their bits, unless those are 0. */
 json_t *alarms_find(struct catalog *c, const char *database, json_t *recorded);

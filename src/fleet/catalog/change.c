@@ -197,8 +197,10 @@ change_settings(struct work *w)
         status = set_password(w, &old, password);
     if (status == T4_OK)
         alarms = alarms_to_end(w, &old);
-    if (status == T4_OK && !is_same)
+    if (status == T4_OK && !is_same) {
+        alarms_keep_auth(w->catalog, &old, &next);
         status = keys_replace(w, &old, &next, revision);
+    }
     if (status == T4_OK)
         status = end_alarms(w, &next, alarms);
     if (status == T4_OK)

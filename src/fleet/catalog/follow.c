@@ -133,7 +133,8 @@ remember(struct catalog *c, const struct record *r)
     l->alarms = json_deep_copy(json_object_get(r->json, "alarms"));
     l->must_check_loss = has_loss && (l->must_check_loss || !l->has_loss);
     l->has_loss = has_loss;
-    l->is_unprotected = r->tenant.no_auth && member_text(r->json, "client_ca")[0] == '\0';
+    l->no_auth = r->tenant.no_auth;
+    l->has_client_ca = member_text(r->json, "client_ca")[0] != '\0';
     mutex_unlock(&c->lock);
     if (!is_ready)
         return;

@@ -167,6 +167,9 @@ describe(struct catalog *c, const struct record *r)
     fleet_look(c->fleet, r->name, add_view, o);
     add_quota(c, r, o);
     add_alarms(c, r, o);
+    member_set(o, "auth_enabled",
+               json_boolean(alarms_has_auth(
+                   c, r->name, json_object_get(r->json, "alarms"), r->tenant.no_auth)));
     member_set(o, "missing_data", json_boolean(json_object_get(r->json, "lost") != NULL));
     return o;
 }
@@ -323,8 +326,11 @@ static struct tenant_health
 health_of(struct catalog *c, const struct listed *l, const json_t *losses)
 {
     json_t *alarms = alarms_find(c, l->name, l->alarms);
-    struct tenant_health h = {.quota_bytes = l->quota_bytes,
-                              .is_unprotected = l->is_unprotected};
+    bool has_auth = alarms_has_auth(c, l->name, l->alarms, l->no_auth);
+    struct tenant_health h = {.has[TENANT_LOCKED] = !has_auth && !l->no_auth,
+                              .quota_bytes = l->quota_bytes,
+                              .is_unprotected =
+                                  !has_auth && l->no_auth && !l->has_client_ca};
     struct branch_totals branches;
     struct sighting seen = {.size = l->size_bytes};
 
