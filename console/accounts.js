@@ -4,9 +4,10 @@
 import { announceChange, ESCAPE_HINT } from "./actions.js";
 import { del, Problem, post, put, request } from "./api.js";
 import { plain, unescaped } from "./bytes.js";
+import { h } from "./dom.js";
 import { count } from "./format.js";
-import { me, where } from "./session.js";
-import { ask, button, field, keyRange, select, toast } from "./ui.js";
+import { logInAfter, me, where } from "./session.js";
+import { ask, button, checkbox, field, keyRange, select, toast } from "./ui.js";
 
 export const OPERATIONS = { read: "read", write: "write", readwrite: "read and write", call: "call" };
 const SCOPES = [
@@ -60,6 +61,45 @@ export const addUser = () =>
       done(`Added the user ${plain(form.name)}`);
     },
   });
+
+// The password is set here, because the server cannot check one while authentication is off. A wrong one would lock
+// the user out.
+export function enableAuth(users) {
+  const root = users.find(user => user.name === "root");
+  const others = users.filter(user => user !== root).map(user => plain(user.name));
+  const about = !root
+    ? "This creates the user root, who may do everything, and logs you in as root."
+    : root.has_password
+      ? "Type a new password for root, or leave both fields empty if you know the present one."
+      : "Root has no password, so it needs a client certificate with the name root.";
+  async function enable(password) {
+    if (!root) await post("/users", { name: "root", password });
+    else if (password) await put(`${userPath("root")}/password`, { password });
+    await put(grantPath("root", "root"));
+    await put("/auth", { enabled: true });
+  }
+  ask({
+    heading: "Turn authentication on?",
+    text: [
+      `From then on, ${where()} refuses every client that does not log in. `,
+      others.length
+        ? `Besides root, ${count(others.length, "user")} can log in: ${others.slice(0, 10).join(", ")}${others.length > 10 ? " and others" : ""}.`
+        : "Only root can log in, so first add a user for each of your programs.",
+    ],
+    fields: [
+      h("p", {}, about),
+      root?.has_password === false
+        ? checkbox("I have that certificate", "", { required: true })
+        : passwordFields(!root),
+    ],
+    action: "Turn it on",
+    submit(form) {
+      const password = passwordOf(form);
+      return logInAfter(() => enable(password), "root", password);
+    },
+    advice: { "already-exists": "Close this dialog, and open it again." },
+  });
+}
 
 export const changePassword = ({ name }) =>
   ask({

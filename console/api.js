@@ -83,6 +83,16 @@ export const lazy = path =>
     Promise.reject(e instanceof TypeError ? Object.assign(connectionLost("GET"), { needsReload: true }) : e),
   );
 
+const problemOf = async response => new Problem(response.status, fromWire(await response.json().catch(() => ({}))));
+
+// The problem that a GET without credentials meets, or null.
+export async function refusalOf(url) {
+  const response = await fetch(url, { headers: { "T4-Via": "console" } }).catch(e =>
+    Promise.reject(connectionLost("GET", e)),
+  );
+  return response.ok ? null : problemOf(response);
+}
+
 async function send(method, path, { query, body, headers, signal, onanswer }) {
   if (auth.isStandby && method === "GET" && path.startsWith("/keys")) query = { ...query, serializable: true };
   const url = ROOT + path + queryString(query).replace("?", path.includes("?") ? "&" : "?");
@@ -105,7 +115,7 @@ async function send(method, path, { query, body, headers, signal, onanswer }) {
     }).catch(e => Promise.reject(connectionLost(method, e)));
     onanswer?.();
     if (response.ok) return response;
-    const problem = new Problem(response.status, fromWire(await response.json().catch(() => ({}))));
+    const problem = await problemOf(response);
     // The server runs only a few reads of the past at a time.
     if (response.status === 429 && method === "GET" && tries < 8) {
       await sleep(100 * 2 ** tries);
@@ -144,14 +154,16 @@ async function* readEvents(response) {
 }
 
 // Reads server-sent events, and resumes after a broken connection. EventSource cannot send a token.
-export async function stream(path, query, signal, onevent, onconnected) {
-  const headers = { Accept: "text/event-stream" };
+// `cursor.id` is the last event that has arrived, so a later call can continue there.
+export async function stream(path, query, signal, cursor, onevent, onconnected) {
   while (!signal.aborted) {
+    const headers = { Accept: "text/event-stream", ...(cursor.id && { "Last-Event-ID": cursor.id }) };
     try {
       for await (const e of readEvents(await send("GET", path, { query, signal, headers }))) {
         const data = e.data && fromWire(JSON.parse(e.data));
         if (e.event === "error") throw new Problem(data.status, data);
-        if (e.id) headers["Last-Event-ID"] = e.id;
+        if (signal.aborted) return;
+        if (e.id) cursor.id = e.id;
         onconnected(true);
         if (data) onevent(e.event, data);
       }

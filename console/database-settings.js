@@ -2,11 +2,11 @@
 // The settings of a fleet's database. show() turns a value into text, and read() turns it back.
 
 import { plain } from "./bytes.js";
-import { h } from "./dom.js";
-import { field, select } from "./ui.js";
+import { fill, h } from "./dom.js";
+import { checkbox, field, select } from "./ui.js";
 
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
-const SIZE = /^(\d+(?:\.\d+)?) *(?:([kmgt])i?)?b?$/i;
+const SIZE = /^(\d+(?:\.\d+)?) *(?:([kmgt])i?b?|b)$/i;
 
 // Exact, so that saving it again changes nothing.
 function showSize(n) {
@@ -15,10 +15,11 @@ function showSize(n) {
   return n ? `${n / 1024 ** power} ${UNITS[power]}` : "";
 }
 
-// NaN if it is not a size. As in the commands, GB means GiB.
+// NaN if it is not a size. A number needs its unit, because "8" is unlikely to mean 8 bytes. As in the commands, GB means GiB.
 function readSize(typed, none) {
   if (typed.trim() === "none") return none;
-  const [, n, unit] = SIZE.exec(typed.trim() || "0") ?? [];
+  if (/^0*$/.test(typed.trim())) return 0;
+  const [, n, unit] = SIZE.exec(typed.trim()) ?? [];
   return Math.ceil(n * 1024 ** " kmgt".indexOf(unit?.toLowerCase() ?? " "));
 }
 
@@ -42,7 +43,9 @@ function options(name, label, texts, read) {
 function size(name, label, none) {
   const read = typed => readSize(typed, none);
   const oninput = ({ target }) =>
-    target.setCustomValidity(Number.isSafeInteger(read(target.value)) ? "" : "Type a size such as 8GiB, or none.");
+    target.setCustomValidity(
+      Number.isSafeInteger(read(target.value)) ? "" : "Type a size with its unit, such as 8GiB, or none.",
+    );
   return { name, label, more: { oninput }, show: showSize, read };
 }
 
@@ -63,8 +66,8 @@ const GROUPS = {
     list("listen", "Own addresses, one a line"),
     list("certificate_names", "Certificate names, one a line"),
     { ...text("client_ca", "Client CA, in PEM", { rows: 2 }), read: v => v.trim() || "default" },
-    flag("no_auth", "Authentication", "Required", "Not required"),
     flag("lua", "Lua scripts", "Refused", "Allowed"),
+    flag("no_auth", "Authentication", "Required", "Not required"),
   ],
   "Limits on each server": [
     number("connections", "Most connections"),
@@ -84,13 +87,39 @@ function defaultOf(s, config) {
   return (value === "0" && s.zero) || value?.replace(/^-\d+$/, "none");
 }
 
+// What clients need now. The setting only says whether the fleet insists on the database's own authentication.
+export function loginState({ no_auth: isOptional, auth_enabled: isOn, client_ca: ca }) {
+  if (isOn) return "needed";
+  return !isOptional ? "locked out" : ca ? "certificate" : "not needed";
+}
+
+// What saving that choice would do to an existing database.
+function authEffect(d, choice) {
+  const isOptional = choice === "true";
+  if (!d.name || isOptional === Boolean(d.no_auth)) return null;
+  if (d.auth_enabled)
+    return isOptional
+      ? "Clients still have to log in, because its authentication is on. Its root may then turn that off."
+      : "Nothing changes for its clients, because its authentication is on. Its root then cannot turn that off.";
+  if (isOptional)
+    return "Its authentication is off, so every client that reaches it may then read and write everything.";
+  return [
+    h("b.bad", {}, "This locks out every client, because its authentication is off. "),
+    "To avoid that, first open the database, and turn authentication on in Access.",
+    checkbox("Lock out all clients", "", { required: true }),
+  ];
+}
+
 export function settingFields(d, config) {
   function control(s) {
     const placeholder = `default: ${defaultOf(s, config) ?? "none"}`;
     if (!s.choices) return field(s.label, s.name, shown(d, s), { placeholder, ...s.more });
     const el = select(s.label, s.name, s.choices);
     el.lastChild.value = shown(d, s);
-    return el;
+    if (s.name !== "no_auth") return el;
+    const effect = h("p.effect", { role: "status" });
+    el.onchange = ({ target }) => fill(effect, authEffect(d, target.value));
+    return [el, effect];
   }
   return Object.entries(GROUPS).map(([name, all]) => h("fieldset.grid", {}, h("legend", {}, name), all.map(control)));
 }

@@ -28,8 +28,12 @@ function commandOf(f) {
   return [f.command, ...given.map(([name, value]) => `--${name}=${shellWord(value)}`)].join(" ");
 }
 
+// These have a control in the console, so they need no command.
+const OPEN_CHECKS = ["no_auth", "open_access", "catalog_open"];
+
 function findingItem(f, isFirst, checked, isLinked) {
   const text = plain(f.text).replace(" %", "\u00a0%");
+  const remedy = OPEN_CHECKS.includes(f.check) && !server.standby && ["Turn authentication on in ", link("Access", "access"), "."];
   return h(
     "div.finding",
     {},
@@ -40,14 +44,15 @@ function findingItem(f, isFirst, checked, isLinked) {
       f.servers.length < checked && h("small", {}, ` Reported by ${plain(f.servers.join(", "))}.`),
     ),
     f.reason && h("p.minor", {}, `Reason: ${plain(f.reason)}`),
-    isFirst && h("p.minor", {}, f.advice),
-    h(
-      "p.minor",
-      {},
-      f.on_host && "On the server: ",
-      h("code", {}, words(f.command)),
-      copyButton(commandOf(f), f.command),
-    ),
+    isFirst && h("p.minor", {}, remedy || f.advice),
+    !remedy &&
+      h(
+        "p.minor",
+        {},
+        f.on_host && "On the server: ",
+        h("code", {}, words(f.command)),
+        copyButton(commandOf(f), f.command),
+      ),
   );
 }
 

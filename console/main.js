@@ -7,10 +7,21 @@ import { $, fill, h } from "./dom.js";
 import { explain } from "./errors.js";
 import { find } from "./find.js"; // not lazy, or a fast typist would lose the first keystrokes
 import { clock, hms, setClock } from "./format.js";
+import { here } from "./place.js";
 import { href, route, set } from "./router.js";
-import { hasRole, homePrefix, logOut, me, readablePrefixes, server, startSession, switchUser } from "./session.js";
+import {
+  backButton,
+  hasRole,
+  homePrefix,
+  logOut,
+  me,
+  readablePrefixes,
+  server,
+  startSession,
+  switchUser,
+} from "./session.js";
 import { help, pageKeys, setup } from "./shortcuts.js";
-import { button, checkViews, errorBox, poll } from "./ui.js";
+import { button, checkViews, errorBox, poll, toolbar } from "./ui.js";
 
 // After this long without an answer, the console says so. After the longer time, it sends its reads again.
 const LATE_MS = 3000;
@@ -57,6 +68,7 @@ let isCritical = false; // another server or a tenant may be in trouble without 
 function openMenu(open) {
   nav.classList.toggle("open", open);
   more.setAttribute("aria-expanded", open);
+  if (open) $("a, button", nav).focus();
 }
 
 // Most pages show one prefix at a time, so a user with several gets a choice.
@@ -99,6 +111,7 @@ function buildFrame() {
         {},
         button("Switch branch", async () => (await lazy("./switcher.js")).switchBranch(), "link"),
       ),
+    here && h("p.switch", {}, backButton("link")),
     prefixChoice(),
     Object.entries(GROUPS).map(([heading, group]) => [
       heading && h("h2", {}, heading),
@@ -119,6 +132,7 @@ async function openPage(id) {
   const entry = PAGES.find(p => p.id === id);
   const visit = { id, controller: new AbortController() };
   const { signal } = visit.controller;
+  const hadFocus = document.activeElement !== document.body;
   current?.controller.abort();
   current = visit;
   for (const a of nav.querySelectorAll("a")) a.ariaCurrent = a.dataset.page === id ? "page" : null;
@@ -133,6 +147,7 @@ async function openPage(id) {
     main.scrollTop = 0;
     Object.assign(visit, start(fill(main), route().q, signal));
     pageKeys(visit.keys);
+    if (hadFocus && document.activeElement === document.body) main.focus({ preventScroll: true });
   } catch (e) {
     if (!signal.aborted) fill(main, errorBox(e));
   }
@@ -158,9 +173,10 @@ function showBranch({ branch, outside_branch: outside, parent_store: parent }) {
   fill($("#branch"), isBranch && [`branch ${plain(name)}`, outside && h("small", {}, ` of ${plain(parent)}`)]);
 }
 
-function verdict({ alarms: [alarm], members: { reachable, total } }) {
+function verdict({ state, alarms: [alarm], members: { reachable, total } }) {
   const members = `${reachable} of ${total}`;
-  if (reachable < total) return [`${members} reachable`, alarm.name !== "MEMBERS" && `Alarm: ${alarm.name}`];
+  if (state === "waiting" && total > 1) return [`No leader, ${members} reachable`];
+  if (reachable < total) return [`${members} reachable`, alarm?.name !== "MEMBERS" && `Alarm: ${alarm?.name}`];
   if (alarm || isCritical) return [alarm ? `Alarm: ${alarm.name}` : "Needs attention"];
   return [total > 1 ? `Healthy, ${members}` : "Healthy"];
 }
@@ -195,7 +211,10 @@ async function heartbeat() {
   try {
     status = await readStatus();
   } catch (e) {
-    return showOutage(e.title, e.type && explain(e, { unavailable: "" }).text);
+    return showOutage(
+      e.title,
+      e.type && explain(e, { unavailable: "", "permission-denied": "", "unknown-database": "" }).text,
+    );
   }
   Object.assign(server, { outside_branch: null }, status);
   setClock(status.time);
@@ -228,7 +247,9 @@ async function boot() {
   try {
     await startSession();
   } catch (e) {
-    fill(main, errorBox(e));
+    const advice = { "permission-denied": "Ask the server's administrator." };
+    if ($(".problem p", main)?.textContent !== explain(e, advice).text)
+      fill(main, errorBox(e, null, advice), toolbar(backButton("primary")));
     return setTimeout(boot, 2000);
   }
   await heartbeat();
@@ -245,6 +266,14 @@ $(".skip").onclick = e => {
   e.preventDefault();
   main.focus();
 };
+nav.onkeydown = e => {
+  if (e.key !== "Escape" || !nav.classList.contains("open")) return;
+  e.stopPropagation();
+  openMenu(false);
+  more.focus();
+};
+// A link to the page that is already open changes no URL.
+addEventListener("click", e => e.target !== more && !e.target.closest("#nav select") && openMenu(false));
 // Leaving a page aborts its requests, which is not an error.
 addEventListener("unhandledrejection", e => e.reason?.name === "AbortError" && e.preventDefault());
 boot();

@@ -9,7 +9,7 @@ import { author, count, when } from "./format.js";
 import { changeBody, plannedBody } from "./objects.js";
 import { accepting, kubectlTools, PLAN_QUERY, plannedItem, reviewOf } from "./plan.js";
 import { server } from "./session.js";
-import { button, choice, field, load, setChoice, toast } from "./ui.js";
+import { button, choice, field, follow, load, setChoice, toast } from "./ui.js";
 
 function changeItem(c, branch, decision, reread) {
   const side = (name, note, body) => h("div", {}, h("h3", {}, `In ${name}`), h("p.minor", {}, note), body);
@@ -31,14 +31,33 @@ function changeItem(c, branch, decision, reread) {
   return plannedItem(c, reread, c.conflict ? conflict : plannedBody, question);
 }
 
-function review(plan, branch, { merge, reread, print }) {
+// What the user has chosen for each branch: its filters, and a side for each conflict as it was shown.
+const reviews = new Map();
+function choicesFor({ name, created }) {
+  const id = `${created} ${name}`;
+  if (!reviews.has(id)) reviews.set(id, { selection: {}, sides: new Map() });
+  return reviews.get(id);
+}
+
+// A value that is cut or hidden may change unseen, so there any write to the branch counts.
+const versionOf = (c, plan) => JSON.stringify([c, (c.truncated || c.masked) && plan.source_revision]);
+// Writes to other keys of the target do not change what a merge would do.
+const contentOf = plan => JSON.stringify({ ...plan, target_revision: null });
+
+function review(plan, branch, { merge, reread, print, sides: chosen }) {
   if (!plan.items.length) return h("p", {}, "There is nothing to merge.", skippedNote(plan));
   const sides = [
     ["keep_target", branch.from],
     ["take_source", branch.name],
   ];
   const conflicts = plan.items.filter(c => c.conflict);
-  const decisions = new Map(conflicts.map(c => [c.key, choice("Keep the value from", sides, null, showProgress)]));
+  function decide(c, side) {
+    chosen.set(versionOf(c, plan), side);
+    showProgress();
+  }
+  const decisionFor = c =>
+    choice("Keep the value from", sides, chosen.get(versionOf(c, plan)), side => decide(c, side));
+  const decisions = new Map(conflicts.map(c => [c.key, decisionFor(c)]));
   const keysFor = side =>
     [...decisions].filter(([, el]) => el.querySelector(":checked")?.value === side).map(([key]) => key);
   const progress = h("span.minor");
@@ -68,6 +87,7 @@ function review(plan, branch, { merge, reread, print }) {
   function decideAll(side) {
     strategy = side;
     for (const el of decisions.values()) setChoice(el, side);
+    for (const c of conflicts) chosen.set(versionOf(c, plan), side);
     showProgress();
   }
 
@@ -96,12 +116,14 @@ function review(plan, branch, { merge, reread, print }) {
   ];
 }
 
-export function mergeView(branch, path, reload, signal) {
-  const selection = {};
+export function mergeView(branch, path, signal) {
+  const { selection, sides } = choicesFor(branch);
+  const [top, result] = [h("div"), h("div")];
+  let shown; // the plan on the screen
   const send = (body, query) => post(`${path}:merge`, { ...selection, ...body }, query);
   async function merge(body) {
     // After a refusal the user needs a fresh comparison too.
-    const done = await send(body, { limit: 1, preview: 0 }).finally(reload);
+    const done = await send(body, { limit: 1, preview: 0 }).finally(compare);
     if (!done.revision) return toast(`The merge changed no keys.${skippedNote(done)}`);
     const message = `Merged ${count(done.count, "key")} into ${branch.from} ${writtenAs(done)}.${skippedNote(done)}`;
     // Undo acts on this server's own branch.
@@ -110,28 +132,46 @@ export function mergeView(branch, path, reload, signal) {
   }
   function onchange({ target }) {
     selection[target.name] = target.value.trim() || undefined;
+    fill(result);
     compare();
   }
+  const filter = (label, name, placeholder) => field(label, name, selection[name], { onchange, placeholder });
   const filters = h(
     "div.two",
     {},
-    field("Only this namespace", "namespace", "", { onchange }),
-    field("Only this kind or object", "object", "", { onchange, placeholder: "deployment/web" }),
+    filter("Only this namespace", "namespace"),
+    filter("Only this kind or object", "object", "deployment/web"),
   );
-  const [top, result] = [h("div"), h("div")];
-  function compare() {
-    const el = h("div"); // a late answer for an earlier selection must not show
-    fill(result, el);
-    load(
-      el,
-      () => get(`${path}/diff`, { ...PLAN_QUERY, ...selection }, signal),
-      plan => {
-        const reread = (key, query) => get(`${path}/diff`, { ...query, key, rev: plan.source_revision });
-        if (plan.kinds && !top.firstChild) fill(top, filters);
-        return review(plan, branch, { merge, reread, print: send });
-      },
-    );
+  // Only the branch knows where it keeps its data.
+  const isOutside = branch.state === "outside";
+  const lacksStore = () => isOutside && !selection.from_store;
+  const read = () => !lacksStore() && get(`${path}/diff`, { ...PLAN_QUERY, ...selection }, signal);
+  function show(plan) {
+    shown = plan;
+    if (!plan) return h("p.none", {}, "Enter the URL that the Branches page of the branch's own console shows.");
+    const { from_store } = selection;
+    const reread = (key, query) => get(`${path}/diff`, { ...query, from_store, key, rev: plan.source_revision });
+    if ((plan.kinds || selection.namespace || selection.object) && !top.firstChild) fill(top, filters);
+    return review(plan, branch, { merge, reread, print: send, sides });
   }
+  function compare() {
+    shown = null;
+    return load(result, read, show);
+  }
+  // A review never changes under the user's eyes, or a click could merge what nobody has seen.
+  follow(result, compare, {
+    every: 5000,
+    hasChanged: async () => Boolean(shown) && contentOf(await read()) !== contentOf(shown),
+    isHeld: () => shown?.items.length > 0,
+  });
+  addEventListener("t4-changed", () => result.isConnected && compare(), { signal });
   compare();
-  return h("div", {}, h("h2", {}, "What a merge would write"), top, result);
+  return h(
+    "div",
+    {},
+    h("h2", {}, "What a merge would write"),
+    isOutside && filter("URL of the branch's store", "from_store"),
+    top,
+    result,
+  );
 }

@@ -7,7 +7,7 @@ import { escaped, plain, unescaped } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { keyQuery, set } from "./router.js";
 import { me } from "./session.js";
-import { button, code, keyRange, link, load, table, title } from "./ui.js";
+import { button, code, keyRange, link, live, load, table, title, toolbar } from "./ui.js";
 
 function permission(p, action) {
   if (p.op === "call")
@@ -113,13 +113,10 @@ function roleRow(role, users) {
 }
 
 const adminView = (users, roles, q) => [
-  !me.auth_enabled &&
-    h(
-      "p.big",
-      {},
-      h("b", {}, "Authentication is off."),
-      " Every client may do everything. The rules below apply after t4 auth enable.",
-    ),
+  !me.auth_enabled && [
+    h("p.big", {}, h("b", {}, "Authentication is off."), " Every client may do everything, whatever the rules say."),
+    toolbar(button("Turn authentication on", () => accounts.enableAuth(users), "primary")),
+  ],
   users.length > 0 &&
     question(
       users.map(u => u.name),
@@ -149,23 +146,22 @@ const ownView = ({ user, permissions }, q) => [
 
 async function read(signal) {
   Object.assign(me, await get("/whoami", {}, signal)); // the last change may have affected this user
-  return me.admin ? Promise.all(["/users", "/roles"].map(path => get(path, {}, signal))) : [];
+  const lists = me.admin ? await Promise.all(["/users", "/roles"].map(path => get(path, {}, signal))) : [];
+  return [{ ...me }, ...lists.map(list => list.items)];
 }
 
 export default function start(main, q, signal) {
   const body = h("div");
-  const reload = () =>
-    load(
-      body,
-      () => read(signal),
-      ([users, roles]) => (users ? adminView(users.items, roles.items, q) : ownView(me, q)),
-    );
+  fill(main, title("h1", "Access"), body);
+  const { redraw } = live(
+    body,
+    () => read(signal),
+    ([, users, roles]) => (users ? adminView(users, roles, q) : ownView(me, q)),
+    { every: 3000 },
+  );
   function update(query) {
     q = query;
-    if (!document.activeElement.closest("main form")) reload(); // otherwise the form itself changed the URL
+    if (!document.activeElement.closest("main form")) redraw(); // otherwise the form itself changed the URL
   }
-  fill(main, title("h1", "Access"), body);
-  addEventListener("t4-changed", reload, { signal });
-  reload();
   return { update };
 }

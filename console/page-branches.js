@@ -2,17 +2,19 @@
 // The tree of branches, and the details of one.
 
 import { copy, createBranch } from "./actions.js";
-import { del, get, optional } from "./api.js";
+import { get, optional, request } from "./api.js";
 import { plain } from "./bytes.js";
-import { fill, h, s } from "./dom.js";
+import { $, fill, h, s } from "./dom.js";
 import { count, timeTag } from "./format.js";
 import { mergeView } from "./merge.js";
 import { href, set } from "./router.js";
 import { server } from "./session.js";
 import { openBranch } from "./switcher.js";
-import { ask, button, code, empty, facts, load, title, toast, words } from "./ui.js";
+import { ask, button, checkbox, code, empty, facts, field, keepFocus, live, load, title, toast, words } from "./ui.js";
 
 const LANE = 40;
+const LINE = 17;
+const LETTER = 7.9; // the width of one in a name
 const FIRST_PORT = 3479;
 
 // Depth first. The latest fork is nearest to its parent, so no lines cross.
@@ -26,38 +28,84 @@ function lanesOf({ self, items }) {
 
 // Forks are drawn in their order, not to scale, so a quiet week and a busy hour both fit.
 function graph({ self, revision }, lanes, chosen, width) {
-  const right = width - Math.min(260, width / 2);
+  const right = width - Math.min(260, width * 0.6);
+  // Names often differ only at the end, so a long one continues on the next line.
+  const line = new RegExp(`.{1,${Math.max(8, Math.floor((width - right - 18) / LETTER))}}`, "g");
+  const label = (name, y) =>
+    name.match(line).map((text, i) => s("tspan.name", { x: right + 14, y: y + 5 + i * LINE }, text));
+  const heightOf = name => LANE + (name.match(line).length - 1) * LINE;
   const places = new Map([[self.name, { x: 4, y: 20 }]]);
   const siblings = Map.groupBy(lanes, b => b.from);
-  function branch(b, i) {
+  let bottom = heightOf(self.name);
+  function branch(b) {
     const parent = places.get(b.from) ?? places.get(self.name);
     const family = siblings.get(b.from);
     const x = right - ((right - parent.x) * (family.indexOf(b) + 1)) / (family.length + 1);
-    const y = 20 + (i + 1) * LANE;
+    const y = bottom + LANE / 2;
+    bottom += heightOf(b.name);
     places.set(b.name, { x, y });
     return s(
       b === chosen ? "a.branch.chosen" : "a.branch",
-      { href: href("branches", { b: b.name }) },
-      s("rect", { x, y: y - LANE / 2, width: width - x, height: LANE, rx: 6 }),
+      { href: href("branches", { b: b.name }), "aria-label": b.name },
+      s("rect", { x, y: y - LANE / 2, width: width - x, height: heightOf(b.name), rx: 6 }),
       s("path", { d: `M${x} ${parent.y}V${y - 12}q0 12 12 12H${right}` }),
       s("circle", { cx: x, cy: parent.y, r: 3.5 }),
       s("circle", { cx: right, cy: y, r: 5 }),
       right - x > 130 && s("text.minor", { x: x + 16, y: y - 7 }, `from rev ${b.fork_rev}`),
-      s("text.name", { x: right + 14, y: y + 5 }, b.name),
+      s("text", {}, label(b.name, y)),
     );
   }
+  const branches = lanes.map(branch);
   return s(
     "svg.graph",
-    { width, height: (lanes.length + 1) * LANE, role: "group", "aria-label": "Branches" },
+    { width, height: bottom, role: "group", "aria-label": "Branches" },
     s("path.trunk", { d: `M4 20H${right}` }),
     s("circle.trunk", { cx: right, cy: 20, r: 6 }),
-    s(
-      "text",
-      { x: right + 14, y: 25 },
-      s("tspan.name", {}, self.name),
-      s("tspan.minor", { dx: 10 }, `rev ${revision}`),
+    s("text.minor", { x: right - 12, y: 12, "text-anchor": "end" }, `rev ${revision}`),
+    s("text", {}, label(self.name, 20)),
+    branches,
+  );
+}
+
+// A branch may not read its parent, so the parent's console does the merge.
+function mergeInParent(name, parent) {
+  const hash = href("branches", { b: name });
+  if (server.hosted) return openBranch(parent, hash);
+  ask({
+    heading: `Open the console of ${parent}`,
+    text: `This branch has a server of its own, which does not know the address of ${parent}.`,
+    fields: field("Address", "address", "", {
+      required: true,
+      type: "url",
+      pattern: "https?://.+",
+      placeholder: "http://127.0.0.1:3379",
+    }),
+    action: "Open",
+    submit: ({ address }) => location.assign(`${address.replace(/\/*(ui\/*)?(#.*)?$/, "")}/ui/${hash}`),
+  });
+}
+
+// In a branch's own console.
+function origin(self) {
+  const outside = self.name === "main" && server.outside_branch;
+  if (!outside && !self.from) return null;
+  const [name, parent] = outside ? [outside, "its parent"] : [self.name, self.from];
+  return h(
+    "section.origin",
+    {},
+    title(
+      "h2",
+      `This is the branch ${plain(name)}`,
+      null,
+      button(`Merge into ${parent}`, () => mergeInParent(name, parent), "primary"),
     ),
-    lanes.map(branch),
+    facts(
+      ["Forked from", outside ? code(server.parent_store) : `${parent} at revision ${self.fork_rev}`],
+      self.created && ["Created", timeTag(self.created)],
+      self.expires && ["Expires", timeTag(self.expires)],
+      outside && server.store && ["Its store", code(server.store)],
+    ),
+    h("p.minor", {}, `You review the merge in the console of ${parent}, before anything is written.`),
   );
 }
 
@@ -89,7 +137,17 @@ function startAdvice(b, port, settings) {
   ];
 }
 
-function branchView(b, port, reload, signal) {
+const factsOf = b =>
+  facts(
+    ["Forked from", `${b.from} at revision ${b.fork_rev}`],
+    ["Created", timeTag(b.created)],
+    b.expires && ["Expires", timeTag(b.expires)],
+    ["State", b.state],
+    b.endpoints?.length > 0 && ["Endpoints", b.endpoints.map(url => h("div", {}, code(url)))],
+    b.server && ["Server", code(b.server)],
+  );
+
+function branchView(b, port, hasChildren, reload, signal) {
   const path = `/branches/${encodeURIComponent(b.name)}`;
   const advice = h("div.advice");
   // This server hands an awake branch over to a server of its own.
@@ -112,10 +170,15 @@ function branchView(b, port, reload, signal) {
         server.store && [" from ", code(server.store)],
         `. There is no Undo. ${b.from} does not change.`,
       ],
+      fields: [
+        hasChildren && checkbox("Keep its own branches, which go on working", "keep_branches", { required: true }),
+        b.state === "in use" && checkbox(`Its server at ${plain(b.server ?? "")} was killed`, "force"),
+      ],
       action: "Delete branch",
       danger: true,
-      async submit() {
-        await del(path);
+      advice: { conflict: "Stop its server first, or delete its branches." },
+      async submit({ keep_branches, force }) {
+        await request("DELETE", path, { query: { keep_branches: Boolean(keep_branches), force: Boolean(force) } });
         toast(`Deleted ${b.name}.`);
         await reload();
         set({ b: null }, true);
@@ -130,54 +193,49 @@ function branchView(b, port, reload, signal) {
       button("Open", () => openBranch(b.name, "#/keys"), "primary"),
       button("Delete", remove),
     ),
-    facts(
-      ["Forked from", `${b.from} at revision ${b.fork_rev}`],
-      ["Created", timeTag(b.created)],
-      b.expires && ["Expires", timeTag(b.expires)],
-      ["State", b.state],
-      b.endpoints?.length > 0 && ["Endpoints", b.endpoints.map(url => h("div", {}, code(url)))],
-      b.server && ["Server", code(b.server)],
-    ),
+    h("div.state"),
     advice,
-    mergeView(b, path, reload, signal),
+    mergeView(b, path, signal),
   ];
 }
 
 export default function start(main, q, signal) {
-  const picture = h("div.picture");
-  const about = h("section.about");
-  let tree = null;
+  const [own, picture, about] = [h("div"), h("div.picture"), h("section.about")];
   let lanes = [];
+  let opened; // what `about` shows; it stays while the user reviews a merge
   const chosen = () => (q.b ? lanes.find(b => b.name === q.b) : lanes[0]);
-  const drawn = () =>
-    lanes.length
-      ? graph(tree, lanes, chosen(), picture.clientWidth)
-      : empty("There are no branches", "Create one to try a change on real data.");
-  const draw = () => tree && fill(picture, drawn());
 
-  function update(query) {
-    q = query;
-    if (!draw()) return;
-    fill(
-      about,
-      chosen()
-        ? branchView(chosen(), FIRST_PORT + lanes.indexOf(chosen()), reload, signal)
-        : q.b && empty(`There is no branch ${plain(q.b)}`),
-    );
+  function showChosen() {
+    const b = chosen();
+    const hasChildren = lanes.some(other => other.from === b?.name);
+    const what = JSON.stringify(b ? [b.name, b.created, hasChildren, b.state === "in use"] : [q.b]);
+    if (what !== opened)
+      fill(
+        about,
+        b
+          ? branchView(b, FIRST_PORT + lanes.indexOf(b), hasChildren, reload, signal)
+          : q.b && empty(`The branch ${plain(q.b)} does not exist`),
+      );
+    opened = what;
+    if (b) fill($(".state", about), factsOf(b));
   }
 
-  function reload() {
-    tree = null;
-    return load(
-      picture,
-      () => get("/branches", {}, signal),
-      response => {
-        tree = response;
-        lanes = lanesOf(tree);
-        update(q);
-        return drawn();
-      },
-    );
+  function show(tree) {
+    const refocus = keepFocus(main);
+    lanes = lanesOf(tree);
+    fill(own, origin(tree.self));
+    showChosen();
+    queueMicrotask(refocus);
+    if (lanes.length) return graph(tree, lanes, chosen(), picture.clientWidth);
+    return own.firstChild
+      ? h("p.none", {}, "It has no branches of its own.")
+      : empty("There are no branches", "Create one to try a change on real data.");
+  }
+
+  const reload = live(picture, () => get("/branches", {}, signal), show, { every: 5000 });
+  function update(query) {
+    q = query;
+    reload.redraw();
   }
 
   const step = by => set({ b: lanes.at((lanes.indexOf(chosen()) + by) % lanes.length)?.name }, true);
@@ -190,12 +248,11 @@ export default function start(main, q, signal) {
       note,
       button("New branch", () => createBranch(), "primary"),
     ),
+    own,
     picture,
     about,
   );
-  addEventListener("resize", draw, { signal });
-  addEventListener("t4-changed", reload, { signal });
-  reload();
+  addEventListener("resize", reload.redraw, { signal });
   return {
     update,
     keys: {

@@ -4,8 +4,9 @@
 import { copy, copyButton } from "./actions.js";
 import { get, post, request } from "./api.js";
 import { plain } from "./bytes.js";
-import { changes, labelText, settingFacts, settingFields } from "./database-settings.js";
+import { changes, labelText, loginState, settingFacts, settingFields } from "./database-settings.js";
 import { fill, h } from "./dom.js";
+import { causeOf } from "./errors.js";
 import { findingList, readFindings, shellWord } from "./findings.js";
 import { bytes, count, num, timeTag } from "./format.js";
 import { openPlace } from "./place.js";
@@ -15,12 +16,12 @@ import {
   button,
   choice,
   code,
+  describe,
   facts,
   field,
+  keepFocus,
   link,
-  load,
-  poll,
-  refresh,
+  live,
   searchBox,
   select,
   table,
@@ -35,9 +36,21 @@ const PIECE_BYTES = 512 * 1024; // fits with the smallest --max-request-bytes
 const pathOf = d => `/databases/${encodeURIComponent(d.name)}`;
 const dollars = cents => `$${((cents ?? 0) / 100).toFixed(2)}`;
 const stateOf = d => (d.state === "ready" ? d.run_state : d.state);
+const loginOf = d => (d.state === "ready" ? loginState(d) : "");
 const copyable = (text, what = text) => h("div", {}, h("code", {}, words(text)), copyButton(text, what));
+const LOCKED = "In its Settings, set Authentication to Not required.";
+const open = d =>
+  openPlace(d.name).catch(e => toast(describe(e, { "permission-denied": !d.auth_enabled ? LOCKED : "" })));
+const nameField = label =>
+  field(label, "name", "", {
+    required: true,
+    maxlength: 40,
+    pattern: "[a-z0-9]+(-[a-z0-9]+)*",
+    title: "Lowercase letters and digits, with single hyphens between them",
+    autocapitalize: "none",
+  });
 const openButton = (d, kind) =>
-  d.state === "ready" && button("Open", () => openPlace(d.name), kind, { "aria-label": `Open ${d.name}` });
+  d.state === "ready" && button("Open", () => open(d), kind, { "aria-label": `Open ${d.name}` });
 
 const foldedSettings = async () =>
   h(
@@ -96,7 +109,7 @@ async function create() {
     heading: "New database",
     text: "It has its own users. Without a password or a client CA, the server chooses root's password.",
     fields: [
-      field("Name", "name", "", { required: true }),
+      nameField("Name"),
       passwordField("Password of its root"),
       h(
         "details",
@@ -132,12 +145,13 @@ async function attach() {
     heading: "Attach a database",
     text: "This fleet then serves an existing database where it is. Stop its server, or detach it from its fleet, first.",
     fields: [
-      field("Name", "name", "", { required: true }),
+      nameField("Name"),
       field("URL", "url", "", { required: true }),
       eitherOr("If its server was killed, or its fleet is gone", "force", "Refuse", "Attach it anyway"),
       await foldedSettings(),
     ],
     action: "Attach database",
+    advice: { conflict: "If you are sure, choose Attach it anyway." },
     async submit({ name, url, force, key, ...typed }) {
       const place = { url, force: Boolean(force), seal_key: key || undefined };
       await post(`${pathOf({ name })}:attach`, { ...place, ...changes({}, typed) });
@@ -160,12 +174,15 @@ function tools(d, reload, config) {
     toast(`Ended the alarms of ${d.name}.`);
     await reload();
   }
-  const undrop = () => act("undrop", "is back");
-  const undropAs = () =>
+  const undrop = () =>
+    act("undrop", "is back").catch(e =>
+      causeOf(e) === "already-exists" ? undropAs(`Another database is called ${d.name} now. `) : Promise.reject(e),
+    );
+  const undropAs = (why = "") =>
     ask({
       heading: `Bring ${d.name} back under another name`,
-      text: "Its clients will need the endpoints of the new name.",
-      fields: field("New name", "name", "", { required: true }),
+      text: `${why}Its clients will need the endpoints of the new name.`,
+      fields: nameField("New name"),
       action: "Undrop database",
       async submit({ name }) {
         await send("undrop", { new_name: name });
@@ -203,6 +220,7 @@ function tools(d, reload, config) {
       text: "Its clients lose access to it and to its branches at once. You can undo this until its data is deleted.",
       fields: eitherOr("If it is damaged, or another server has it", "force", "Refuse", "Drop it anyway"),
       action: "Drop database",
+      advice: { conflict: "If you are sure, choose Drop it anyway." },
       danger: true,
       async submit({ force }) {
         await request("DELETE", pathOf(d), { query: { ...guard, force } });
@@ -216,6 +234,7 @@ function tools(d, reload, config) {
       text: "This fleet stops serving it. Its data stays, for t4 run or for another fleet.",
       fields: eitherOr("If it cannot be read or closed", "force", "Refuse", "Detach it anyway"),
       action: "Detach database",
+      advice: { conflict: "If you are sure, choose Detach it anyway." },
       danger: true,
       async submit({ force }) {
         const { url } = await send("detach", { force });
@@ -230,7 +249,9 @@ function tools(d, reload, config) {
     return [
       button("Undrop", undrop, "link", { "aria-label": `Undrop ${d.name}` }),
       " ",
-      button("Under another name", undropAs, "link", { "aria-label": `Bring ${d.name} back under another name` }),
+      button("Under another name", () => undropAs(), "link", {
+        "aria-label": `Bring ${d.name} back under another name`,
+      }),
     ];
   return [
     openButton(d, "primary"),
@@ -238,8 +259,8 @@ function tools(d, reload, config) {
     d.alarms?.length > 0 && button("Disarm", disarm),
     button("Root password", resetRoot),
     d.run_state === "awake"
-      ? button("Sleep", () => act("sleep", "is asleep"))
-      : button("Wake", () => act("wake", "is awake")),
+      ? button("Sleep", () => act("sleep", "is asleep"), "", { "data-name": "sleep" })
+      : button("Wake", () => act("wake", "is awake"), "", { "data-name": "sleep" }),
     button("Detach", detach),
     button("Drop", drop),
   ];
@@ -269,6 +290,7 @@ const detail = ({ items: [d], servers, failure, config }, reload) => [
   d.problem && !d.findings.some(f => f.reason === d.problem) && h("p.bad", {}, plain(d.problem)),
   facts(
     ["State", stateOf(d)],
+    loginOf(d) && ["Login", loginOf(d)],
     d.alarms?.length > 0 && ["Alarms", h("b.bad", {}, plain(d.alarms.join(", ")))],
     ["Created", timeTag(d.created)],
     d.size_bytes > 0 && ["Size", bytes(d.size_bytes)],
@@ -304,6 +326,7 @@ const COLUMNS = [
     d => d.urgency,
   ],
   ["State", stateOf, stateOf],
+  ["Login", loginOf, loginOf],
   [">Size", d => d.size_bytes > 0 && bytes(d.size_bytes), d => d.size_bytes],
   ["Quota", quotaBar, d => d.quota_used_percent ?? 0],
   [">Branches", d => d.branches, d => d.branches ?? 0],
@@ -407,6 +430,8 @@ async function readFleet(q, signal) {
   return { items, findings, servers, failure, fleet, config };
 }
 
+const isSameList = (a, b) => a.d === b.d && a.dropped === b.dropped;
+
 export default function start(main, q, signal) {
   const [tabs, body] = [h("div"), h("div")];
   const filter = searchBox("Name or label", {
@@ -416,28 +441,37 @@ export default function start(main, q, signal) {
     ["", "In use"],
     ["true", "Dropped"],
   ];
-  let reading; // the newest response, so that sorting and filtering need no request
+  let last; // the newest response
   let due = 0; // a large fleet is read less often
-  function read() {
-    reading = readFleet(q, signal);
-    return reading;
+  async function read() {
+    if (Date.now() < due) return last;
+    const asked = q;
+    const state = await readFleet(asked, signal);
+    if (isSameList(asked, q)) [last, due] = [state, Date.now() + 2 * state.items.length];
+    return state;
   }
-  function show(state) {
-    due = Date.now() + 2 * state.items.length;
-    return q.d ? detail(state, reload) : listing(state, q, reload);
+  const show = state => (q.d ? detail(state, reload) : listing(state, q, reload));
+  const view = live(body, read, show, { every: 2000 });
+  function reload() {
+    due = 0;
+    return view();
   }
-  const reload = () => load(body, read, show);
+  function showControls() {
+    const choose = dropped => set({ dropped, page: null, problem: null });
+    const refocus = keepFocus(main);
+    filter.value = q.match ?? q.prefix ?? "";
+    fill(tabs, !q.d && choice("Databases to list", kinds, q.dropped ?? "", choose));
+    return refocus;
+  }
+  // Sorting and filtering need no request.
   function update(query) {
-    const isSame = reading && query.d === q.d && query.dropped === q.dropped;
+    const isSame = isSameList(query, q);
     if (!isSame || query.page !== q.page) main.scrollTop = 0;
     q = query;
-    filter.value = q.match ?? q.prefix ?? "";
-    if (body.contains(getSelection().anchorNode)) getSelection().removeAllRanges();
-    if (isSame) return refresh(body, () => reading.catch(read), show);
-    const choose = dropped => set({ dropped, page: null, problem: null });
-    fill(tabs, !q.d && choice("Databases to list", kinds, q.dropped ?? "", choose));
-    fill(body);
-    return reload();
+    const refocus = showControls();
+    if (!isSame) fill(body);
+    refocus();
+    return isSame ? view.redraw() : reload();
   }
   fill(
     main,
@@ -445,6 +479,6 @@ export default function start(main, q, signal) {
     tabs,
     body,
   );
-  update(q).then(() => poll(() => Date.now() >= due && refresh(body, read, show), 3000, signal));
+  showControls();
   return { update, keys: { f: [() => filter.focus(), "Filter"], c: [create, "New database"] } };
 }

@@ -5,10 +5,11 @@ import { branchButton } from "./actions.js";
 import { auth, get, post } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h, s } from "./dom.js";
+import { readFindings } from "./findings.js";
 import { bytes, count, duration, timeTag, when } from "./format.js";
-import { diskLoss } from "./risk.js";
+import { allFailures, nextFailure } from "./risk.js";
 import { hasRole, me } from "./session.js";
-import { after, button, code, glossary, link, load, poll, table, title, toast } from "./ui.js";
+import { after, button, code, glossary, live, load, table, title, toast } from "./ui.js";
 
 function stages(d) {
   const stage = (name, revision, text, note) =>
@@ -35,31 +36,6 @@ function stages(d) {
   );
 }
 
-const DURING_OUTAGE = {
-  synchronous: "Writes wait for it.",
-  asynchronous: "Writes continue, so a lost disk would cost more and more.",
-  cluster: "Writes continue while followers sync them, but a failover has to wait.",
-};
-
-function failures(d) {
-  const nothing = "Nothing.";
-  const recovery =
-    d.mode === "cluster" ? "Another server continues, if there is one." : "Start another server on the same bucket.";
-  return table(
-    ["If", "you lose", "and then"],
-    [
-      ["the process or the power fails", nothing, "The server restarts from its log."],
-      ["the disk is lost", diskLoss(d)[0], d.same_disk ? "Start again from a snapshot, if you have one." : recovery],
-      DURING_OUTAGE[d.mode] && ["the bucket is unreachable", nothing, DURING_OUTAGE[d.mode]],
-      [
-        "somebody deletes the wrong keys",
-        nothing,
-        ["Restore them in ", link("Changes", "changes"), ", while the history is kept."],
-      ],
-    ].filter(Boolean),
-  );
-}
-
 function lagChart(points, width) {
   const worst = points.reduce((a, b) => (b.ms > a.ms ? b : a));
   const x = i => (i / points.length) * width;
@@ -79,13 +55,14 @@ function lagChart(points, width) {
   ];
 }
 
-const present = (d, width) => [
-  h("p.minor", {}, "What would a lost disk cost?"),
-  h("p.big", {}, diskLoss(d)),
+const present = ([d, diagnosis], width) => [
+  diagnosis
+    ? nextFailure(diagnosis)
+    : h("p", {}, "You need the role t4:monitor to see what the next failure would cost."),
   d.store_loss && h("p.bad", {}, `In the bucket, ${plain(d.store_loss)}.`),
   !d.store_lost && d.store_error && h("p.bad", {}, `Uploads are failing: ${plain(d.store_error)}`),
   d.lag && stages(d),
-  !d.mirror && !d.standby && !d.store_lost && [h("h2", {}, "What each failure would cost"), failures(d)],
+  diagnosis && allFailures(diagnosis),
   d.lag_history.length > 0 && lagChart(d.lag_history, width),
 ];
 
@@ -97,8 +74,7 @@ const verdict = v => [
   glossary(v.problems),
 ];
 
-function checkpoints(items, reload) {
-  const report = h("div", { role: "status" });
+function checkpoints(items, report, reload) {
   async function create() {
     toast(`The last checkpoint is now at revision ${(await post("/checkpoints")).revision}.`);
     reload();
@@ -120,25 +96,30 @@ function checkpoints(items, reload) {
   ];
 }
 
+async function read(signal) {
+  const [d, diagnosis] = await Promise.all([
+    get("/durability", { minutes: 1440 }, signal),
+    hasRole("t4:monitor") && readFindings({ limit: 1 }, signal),
+  ]);
+  return [d, diagnosis && { promise: diagnosis.promise, failure: diagnosis.failure }];
+}
+
 export default function start(main, _q, signal) {
-  const top = h("div");
-  const bottom = h("div");
-  const refresh = () =>
-    top.contains(document.activeElement) ||
-    load(
-      top,
-      () => get("/durability", { minutes: 1440 }, signal),
-      d => present(d, top.clientWidth),
-      8,
-    );
+  const [top, bottom] = [h("div.health"), h("div")];
+  const report = h("div", { role: "status" });
+  let above;
+  function readTop() {
+    const response = read(signal);
+    above ??= response.catch(() => {});
+    return response;
+  }
   fill(main, title("h1", "Durability"), top, bottom);
-  const above = refresh();
-  const readCheckpoints = () =>
-    load(
-      bottom,
-      () => after(above, get("/checkpoints", {}, signal)),
-      r => checkpoints(r.items, readCheckpoints),
-    );
-  if (hasRole("t4:monitor", "t4:backup")) readCheckpoints();
-  poll(refresh, 3000, signal);
+  live(top, readTop, state => present(state, top.clientWidth), { lines: 8, every: 2000 });
+  if (!hasRole("t4:monitor", "t4:backup")) return;
+  const reload = live(
+    bottom,
+    () => after(above, get("/checkpoints", {}, signal)),
+    r => checkpoints(r.items, report, reload),
+    { every: 15000 },
+  );
 }

@@ -6,7 +6,7 @@ import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { count, duration, num, timeTag } from "./format.js";
 import { hasRole } from "./session.js";
-import { code, keyRange, load, poll, table, title } from "./ui.js";
+import { code, keyRange, live, table, title } from "./ui.js";
 
 const STATE_TAGS = { healthy: "span.good", unknown: "span.minor", unstarted: "span.minor" };
 const unknown = m => m.started && h("span.minor", {}, "unknown");
@@ -20,7 +20,7 @@ const SECTIONS = [
     name: "Servers",
     note: "A stopped server stays in this list until you remove it.",
     path: "/members",
-    isLive: true,
+    isHealth: true,
     heads: ["Name", "State", "Role", "Writes wait for it", ">Lag", "Address", "ID"],
     row: m => [
       [
@@ -75,8 +75,8 @@ const SECTIONS = [
 ];
 
 export default function start(main, _q, signal) {
-  function section({ name, note, path, isLive, heads, row }) {
-    const body = h("div");
+  function section({ name, note, path, isHealth, heads, row }) {
+    const body = h(isHealth ? "div.health" : "div");
     const show = ({ items, next, total, summary, elections }) => [
       summary && h("p.big", {}, `${plain(summary)}.`),
       elections && h("p", {}, ELECTIONS[elections]),
@@ -84,10 +84,7 @@ export default function start(main, _q, signal) {
       (next || total > items.length) &&
         h("p.none", {}, `These are the first ${items.length}${total ? ` of ${num(total)}` : ""}.`),
     ];
-    const refresh = () => load(body, () => get(path, {}, signal), show, 2);
-    // A refresh would drop the selection of somebody who copies an ID.
-    if (isLive) poll(() => !getSelection().isCollapsed || refresh(), 2000, signal);
-    refresh();
+    live(body, () => get(path, {}, signal), show, { lines: 2, every: isHealth ? 1000 : 5000 });
     return h("section", {}, title("h2", name, note), body);
   }
   const allowed = SECTIONS.filter(s => !s.role || hasRole(s.role));

@@ -1,22 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
 // Answers the four questions that an operator has during an incident.
 
-import { get, iso } from "./api.js";
+import { get, iso, optional } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { explain } from "./errors.js";
 import { findingList, readFindings } from "./findings.js";
-import { bytes, clock, count, hms, num, when } from "./format.js";
+import { bytes, clock, count, hms, num } from "./format.js";
 import { momentName, readDiff, readMoment, resolveOrOldest } from "./revisions.js";
-import { diskLoss } from "./risk.js";
+import { nextFailure } from "./risk.js";
 import { go } from "./router.js";
 import { hasRole, homePrefix } from "./session.js";
-import { button, code, link, load, poll, refresh } from "./ui.js";
+import { button, code, follow, link, live } from "./ui.js";
 import { readWrites, writeList } from "./writes.js";
 
-// Other users see only this server's alarms.
-const readHealth = signal =>
-  Promise.all([get("/status", {}, signal), hasRole("t4:monitor") && readFindings({}, signal)]);
+// Other users see only this server's alarms. With the time, no two responses would be equal.
+async function readHealth(signal) {
+  const [{ time: _time, ...status }, diagnosis] = await Promise.all([
+    get("/status", {}, signal),
+    hasRole("t4:monitor") && readFindings({}, signal),
+  ]);
+  return [status, diagnosis];
+}
 
 function health([s, diagnosis]) {
   const alone = s.mirror ? "mirrors etcd" : "accepts writes";
@@ -49,15 +54,7 @@ function health([s, diagnosis]) {
   ];
 }
 
-const risk = d => [
-  h("p.big", {}, diskLoss(d)),
-  h(
-    "p",
-    {},
-    d.checkpoint && `The last checkpoint is from ${when(d.checkpoint.time, false)}. `,
-    link("Durability", "durability"),
-  ),
-];
+const risk = diagnosis => [nextFailure(diagnosis), h("p", {}, link("Durability", "durability"))];
 
 async function readChanges(prefix, routine, signal) {
   const from = await resolveOrOldest(iso(clock() - 36e5), signal);
@@ -90,19 +87,25 @@ const changes = ({ from, prefix, writes, created, updated, deleted }) => [
   h("p", {}, link("All changes", "changes", { prefix })),
 ];
 
-function wayBack(prefix) {
-  const input = h("input", {
-    placeholder: hms(clock() - 10 * 6e4, false),
-    "aria-label": "Moment",
-    autocomplete: "off",
-    size: 16,
-  });
+// Ten minutes ago, or the beginning of a shorter history.
+async function suggestion(signal) {
+  const time = new Date(clock() - 10 * 6e4).setSeconds(0, 0);
+  const moment = await optional(resolveOrOldest(iso(time), signal));
+  return moment?.isOldest ? `rev ${moment.revision}` : hms(time, false);
+}
+
+function wayBack(prefix, signal) {
+  const input = h("input", { "aria-label": "Moment", autocomplete: "off", size: 16 });
+  const suggested = suggestion(signal).then(text => input.setAttribute("placeholder", text));
   const error = h("p.error", { role: "alert" });
-  const jump = (page, parameter) =>
-    readMoment(input.value || input.placeholder).then(
-      moment => go(page, { [parameter]: moment, prefix }),
-      e => fill(error, explain(e).text),
-    );
+  async function jump(page, parameter) {
+    try {
+      if (!input.value) await suggested;
+      go(page, { [parameter]: await readMoment(input.value || input.placeholder), prefix });
+    } catch (e) {
+      fill(error, explain(e).text);
+    }
+  }
   function onsubmit(e) {
     e.preventDefault();
     jump("changes", "from");
@@ -128,25 +131,35 @@ function wayBack(prefix) {
 }
 
 export default function start(main, q, signal) {
-  const questions = ["Is it healthy?", "What would a lost disk cost?", "What changed?", "How do I get back?"];
-  const answers = questions.map(() => h("div.answer"));
-  const showState = () =>
-    Promise.all([
-      refresh(answers[0], () => readHealth(signal), health, 2),
-      refresh(answers[1], () => get("/durability", {}, signal), risk, 2),
-    ]);
+  const [state, cost, written] = [h("div.answer.health"), h("div.answer.health"), h("div.answer.written")];
+  const section = (question, answer) => h("section", { "aria-label": question }, h("h1", {}, question), answer);
+  const mayDiagnose = hasRole("t4:monitor");
+  const changed = section("What changed?", written);
   fill(
     main,
     h(
       "div.questions",
       {},
-      questions.map((text, i) => h("section", { "aria-label": text }, h("h1", {}, text), answers[i])),
+      section("Is it healthy?", state),
+      mayDiagnose && section("What would the next failure cost?", cost),
+      changed,
+      section("How do I get back?", h("div.answer", {}, wayBack(homePrefix(), signal))),
     ),
   );
-  const showChanges = () => load(answers[2], () => readChanges(homePrefix(), q.routine, signal), changes, 7);
-  addEventListener("t4-changed", showChanges, { signal });
-  showChanges();
-  fill(answers[3], wayBack(homePrefix()));
-  showState();
-  poll(showState, 3000, signal);
+  // Both answers come from one diagnosis.
+  let asking;
+  function readState() {
+    asking ??= readHealth(signal).finally(() => {
+      asking = null;
+    });
+    return asking;
+  }
+  const readCost = async () => {
+    const [, { promise, failure }] = await readState();
+    return { promise, failure };
+  };
+  live(state, readState, health, { lines: 2, every: 2000 });
+  if (mayDiagnose) live(cost, readCost, risk, { lines: 2, every: 2000 });
+  const reload = live(written, () => readChanges(homePrefix(), q.routine, signal), changes, { lines: 7 });
+  follow(changed, reload, { every: 60000 }); // "the last hour" moves on
 }

@@ -5,7 +5,7 @@ import { get } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { set } from "./router.js";
-import { load, searchBox, table, title } from "./ui.js";
+import { live, searchBox, table, title } from "./ui.js";
 
 const SOURCES = { flag: "flag", env: "environment", file: "settings file", derived: "derived" };
 const isGiven = s => ["flag", "env", "file"].includes(s.source);
@@ -44,18 +44,21 @@ function show(settings, plugins, match = "") {
 export default function start(main, q, signal) {
   const body = h("div");
   const filter = searchBox("Filter", { value: q.match, oninput: () => set({ match: filter.value }, true) });
-  let responses = null;
-  async function read() {
-    responses ??= await Promise.all([get("/config", {}, signal), get("/plugins", {}, signal)]);
-    return responses;
-  }
-  const update = ({ match }) =>
-    load(body, read, ([settings, plugins]) => show(settings.items, plugins.items, match), 8);
   fill(
     main,
     title("h1", "Settings", "To change a setting, restart the server with its flag or variable.", filter),
     body,
   );
-  update(q);
+  // The server may restart with other settings.
+  const { redraw } = live(
+    body,
+    () => Promise.all([get("/config", {}, signal), get("/plugins", {}, signal)]),
+    ([settings, plugins]) => show(settings.items, plugins.items, q.match),
+    { lines: 8, every: 10000 },
+  );
+  function update(query) {
+    q = query;
+    redraw();
+  }
   return { update, keys: { f: [() => filter.focus(), "Filter"] } };
 }

@@ -4,7 +4,7 @@
 import { get } from "./api.js";
 import { fill, h, s } from "./dom.js";
 import { count, duration, hms, num } from "./format.js";
-import { load, poll, title } from "./ui.js";
+import { live, title } from "./ui.js";
 
 const KINDS = { reads: "Reads", writes: "Writes", calls: "Function calls" };
 const SLOTS = 90; // a young server's few bars keep their width
@@ -78,19 +78,17 @@ function section(kind, steps) {
   ];
 }
 
+const charts = ({ items }) => [
+  items.length < SLOTS && h("p.minor", {}, `This server started at ${hms(items[0].time)}.`),
+  Object.keys(KINDS).map(kind => section(kind, items)),
+];
+
 export default function start(main, _q, signal) {
   const body = h("div");
-  const refresh = () =>
-    load(
-      body,
-      () => get("/traffic", {}, signal),
-      ({ items }) => [
-        items.length < SLOTS && h("p.minor", {}, `This server started at ${hms(items[0].time)}.`),
-        Object.keys(KINDS).map(kind => section(kind, items)),
-      ],
-    );
   fill(main, title("h1", "Traffic", "Requests in the last 15 minutes, and their time inside this server."), body);
-  refresh();
-  // A refresh would close the tooltip under the pointer.
-  poll(() => (body.querySelector("rect:hover") && matchMedia("(hover)").matches ? null : refresh()), 3000, signal);
+  live(body, () => get("/traffic", {}, signal), charts, {
+    every: 2000,
+    // Redrawing would close the tooltip under the pointer.
+    isHeld: () => body.querySelector("rect:hover") && matchMedia("(hover)").matches,
+  });
 }

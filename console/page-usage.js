@@ -7,7 +7,7 @@ import { fill, h } from "./dom.js";
 import { bytes, count, duration, num } from "./format.js";
 import { set } from "./router.js";
 import { me } from "./session.js";
-import { ask, button, choice, code, load, poll, setChoice, table, title, toast } from "./ui.js";
+import { ask, button, choice, code, live, setChoice, table, title, toast } from "./ui.js";
 
 const ORDERS = [
   ["", "largest share"],
@@ -111,20 +111,18 @@ function view({ items, servers }, refresh) {
 export default function start(main, q, signal) {
   const body = h("div");
   const orders = choice("Sort by", ORDERS, q.sort || "", sort => set({ sort }, true));
-  const refresh = () =>
-    load(
-      body,
-      () => get("/usage", { sort: q.sort, limit: 25 }, signal),
-      usage => view(usage, refresh),
-    );
+  const refresh = live(
+    body,
+    () => get("/usage", { sort: q.sort, limit: 25 }, signal),
+    usage => view(usage, refresh),
+    // Rows must not move under the pointer.
+    { every: 2000, isHeld: () => body.querySelector("td button:hover") && matchMedia("(hover)").matches },
+  );
   function update(query) {
     q = query;
     setChoice(orders, q.sort || "");
     refresh();
   }
   fill(main, title("h1", "Usage", "Rates cover the last few seconds. 100% busy is one thread.", orders), body);
-  refresh();
-  // Rows must not move under the pointer or the keyboard's focus.
-  poll(() => body.querySelector("button:hover, button:focus-visible") || refresh(), 3000, signal);
   return { update };
 }

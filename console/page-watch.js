@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Changes as they happen.
 
-import { rangeOf, stream, toWire } from "./api.js";
+import { pulse, rangeOf, stream, toWire } from "./api.js";
 import { escaped, plain, unescaped } from "./bytes.js";
 import { SIGN } from "./diff.js";
 import { download, fill, h } from "./dom.js";
@@ -10,7 +10,7 @@ import { list } from "./list.js";
 import { DECODE, fieldsText, selectionChip } from "./objects.js";
 import { routineNote } from "./revisions.js";
 import { go, keyQuery, set } from "./router.js";
-import { button, empty, errorBox, searchBox, title } from "./ui.js";
+import { button, empty, errorBox, poll, searchBox, title } from "./ui.js";
 import { preview } from "./value.js";
 
 const KEPT = 5000;
@@ -20,7 +20,7 @@ function eventRow(e) {
   return h(
     `div.row.${type}`,
     {},
-    h("span.time", { title: "When this page received it" }, hms(e.received)),
+    h("span.time", { title: "When this page received it" }, e.received ? hms(e.received) : "earlier"),
     h("span.mark", {}, SIGN[type]),
     h("span.name", { title: escaped(e.key) }, e.object ? labelOf(e.object) : escaped(e.key)),
     h("span.preview", {}, e.change || (e.object || type === "deleted" ? type : preview(e.value))),
@@ -29,26 +29,42 @@ function eventRow(e) {
   );
 }
 
+// It outlasts the page, so that Back finds the list, and the stream continues where it ended.
+let session = null;
+const newSession = range => ({
+  range,
+  cursor: {},
+  missedUpTo: 0n, // the revision of the last change that happened while another page was open
+  shown: [], // newest first
+  pending: [], // oldest first
+  total: 0,
+  folded: 0,
+});
+
 export default function start(main, q, signal) {
-  let shown = []; // newest first
-  let pending = []; // oldest first
-  let total = 0;
-  let folded = 0;
   let state = "";
   let paused = false;
-  let _frame = null;
+  let isDrawDue = false;
   let watch = null;
   const summary = h("p.summary");
   const routine = h("p.minor");
   const note = h("div.note");
   const input = searchBox("Prefix", { onchange: () => set({ prefix: unescaped(input.value) }, true) });
   const pause = button("Pause", togglePause, "primary");
-  const open = i => shown[i] && go("keys", keyQuery(shown[i].key, { tab: "history", v: shown[i].mod_revision }));
-  const rows = list({ label: "Events", row: i => eventRow(shown[i]), onpick: (i, moving) => moving || open(i) });
+  function open(i) {
+    const e = session.shown[i];
+    session.opened = e;
+    if (e) go("keys", keyQuery(e.key, { tab: "history", v: e.mod_revision }));
+  }
+  const rows = list({
+    label: "Events",
+    row: i => eventRow(session.shown[i]),
+    onpick: (i, moving) => moving || open(i),
+  });
   const save = () =>
     download(
       "changes.ndjson",
-      shown.toReversed().map(e => `${JSON.stringify(toWire(e))}\n`),
+      session.shown.toReversed().map(e => `${JSON.stringify(toWire(e))}\n`),
     );
   fill(
     main,
@@ -67,29 +83,32 @@ export default function start(main, q, signal) {
   );
 
   function draw() {
-    _frame = null;
+    isDrawDue = false;
+    if (signal.aborted) return;
+    const now = state === "Live" && pulse.lostSince !== null ? "Reconnecting" : state;
     fill(
       summary,
-      h("b", {}, paused && state === "Live" ? "Paused" : state),
-      `, ${count(total, "change")}`,
-      total > KEPT && `. The list keeps the last ${num(KEPT)}.`,
+      h("b", {}, paused && now === "Live" ? "Paused" : now),
+      `, ${count(session.total, "change")}`,
+      session.total > KEPT && `. The list keeps the last ${num(KEPT)}.`,
     );
     // Only the text changes, because a new button could swallow a click.
-    const [text, toggle] = routineNote({ routine: folded }, q.routine) || [];
+    const [text, toggle] = routineNote({ routine: session.folded }, q.routine) || [];
     if (routine.querySelector("button.link")) routine.lastChild.previousSibling.data = text;
     else fill(routine, selectionChip(q), text, toggle);
-    if (paused || !pending.length) return;
+    if (paused || !session.pending.length) return;
     const { scrollTop } = rows.el;
-    const added = pending.length;
-    shown = pending.splice(0).reverse().concat(shown).slice(0, KEPT);
+    const added = session.pending.length;
+    session.shown = session.pending.splice(0).reverse().concat(session.shown).slice(0, KEPT);
     if (state !== "Stopped") fill(note);
-    rows.set(shown.length, true);
+    rows.set(session.shown.length, true);
     if (scrollTop > 0) rows.el.scrollTop = scrollTop + added * rows.rowHeight(); // keep the reader's place
   }
 
   function setState(text) {
     state = text;
-    _frame ??= requestAnimationFrame(draw);
+    if (!isDrawDue) requestAnimationFrame(draw);
+    isDrawDue = true;
   }
 
   function togglePause() {
@@ -100,40 +119,49 @@ export default function start(main, q, signal) {
 
   function receive(event, { previous: _previous, decoded: _decoded, fields, ...data }) {
     if (event !== "put" && event !== "delete") return;
-    if (data.routine && !q.routine) return folded++;
-    total++;
+    if (data.routine && !q.routine) return session.folded++;
+    session.total++;
     data.change = data.object && fieldsText({ ...data, fields });
-    if (pending.push({ event, received: clock(), ...data }) > 2 * KEPT) pending = pending.slice(-KEPT);
+    const received = BigInt(data.mod_revision) > session.missedUpTo && clock();
+    if (session.pending.push({ event, received, ...data }) > 2 * KEPT)
+      session.pending = session.pending.slice(-KEPT);
   }
 
   async function update(query) {
     q = query;
     watch?.abort();
     watch = new AbortController();
-    [shown, pending, total, folded] = [[], [], 0, 0];
+    const range = JSON.stringify([rangeOf(q), Boolean(q.routine)]);
+    if (session?.range !== range) session = newSession(range);
+    else session.missedUpTo = BigInt(pulse.revision);
     fill(routine);
     input.value = escaped(q.prefix ?? "");
-    rows.set(0);
-    fill(note, empty("No changes yet", "New writes appear here as they happen."));
+    fill(note, !session.shown.length && empty("No changes yet", "New writes appear here as they happen."));
+    rows.set(session.shown.length);
+    rows.choose(session.shown.indexOf(session.opened));
     setState("Connecting");
     try {
       await stream(
         "/watch",
         { ...rangeOf(q), preview: 200, prev_kv: true, ...DECODE },
         AbortSignal.any([signal, watch.signal]),
+        session.cursor,
         receive,
         up => setState(up ? "Live" : "Reconnecting"),
       );
     } catch (e) {
       setState("Stopped");
+      // The server no longer has the changes after the cursor, or another database answers now.
+      if (e.status === 410 || e.status === 400) session.range = null;
       fill(
         note,
-        errorBox(e, () => update(q)),
+        errorBox(e, () => update(q), { compacted: "Try again starts a new list with the next change." }),
       );
     }
   }
 
   update(q);
+  poll(() => setState(state), 1000, signal); // a frozen server leaves the stream open
   return {
     update,
     keys: {

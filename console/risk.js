@@ -1,47 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
-// Says what losing this server's disk would cost right now.
+// Shows what the next failure would cost. The server decides and words it, from the same facts as t4 doctor.
 
 import { h } from "./dom.js";
-import { count, duration } from "./format.js";
+import { describe, link, table } from "./ui.js";
 
-function siteLoss(s) {
-  if (!s.complete) return h("b.bad", {}, "The first copy is not complete, so losing the primary would cost data.");
-  const more = s.uploads_later ? ", and those that it has not uploaded yet" : "";
-  return h(
-    "b",
-    {},
-    `Losing the primary would cost the last `,
-    h("span.whole", {}, duration(s.lag_ms)),
-    ` of writes${more}.`,
-  );
+const unknown = failure => h("p", {}, h("b", {}, "Unknown. "), failure ? describe(failure) : "No server has said it.");
+
+// These take a response of readFindings().
+export function nextFailure({ promise, failure }) {
+  const [first] = promise?.failures ?? [];
+  if (!first) return unknown(failure);
+  const { event, loses, outcome, alarming } = first;
+  return [
+    h("p.minor", {}, `If ${event}, you lose:`),
+    h(alarming ? "p.big.bad" : "p.big", {}, h("b", {}, loses), ` ${outcome}`),
+  ];
 }
 
-// Returns a verdict and its reason for a response of /durability.
-export function diskLoss(d) {
-  const nothing = h("b", {}, "Nothing.");
-  if (d.standby) return [siteLoss(d.standby), " This server is a standby, so its own disk can be replaced."];
-  if (d.mirror) return [nothing, " This server is a mirror, so etcd has every write."];
-  if (d.mode === "built-in")
-    return [h("b.bad", {}, "Everything."), " The only copy is on this disk. Give the server a bucket."];
-  if (d.store_lost)
-    return [
-      h("b.bad", {}, d.mode === "cluster" ? "It could not be replaced." : "Up to everything."),
-      " No server can start from the bucket. Keep all data directories, and run t4 recover with the store and each" +
-        " directory or server.",
-    ];
-  if (d.same_disk)
-    return [
-      h("b.bad", {}, d.mode === "cluster" ? "This server and the store." : "Everything."),
-      " The store is on the same disk as the data directory. Move it to another disk, or to a bucket.",
-    ];
-  if (d.mode === "synchronous" || d.sync_members === 0 || d.lag?.entries === 0)
-    return [nothing, " Every acknowledged write is in the bucket."];
-  if (d.voters)
-    return [nothing, ` Every acknowledged write is on at least ${Math.floor(d.voters / 2) + 1} of ${d.voters} disks.`];
-  if (!d.lag) return [h("b", {}, "Ask the leader."), " Only the leader knows where each write is."];
-  if (d.sync_members > 1) return [nothing, ` Every acknowledged write is on ${d.sync_members} disks or in the bucket.`];
-  return [
-    h(d.store_error ? "b.bad" : "b", {}, `The last ${duration(d.lag.ms)} of writes.`),
-    ` ${count(d.lag.entries, "write is", "writes are")} not in the bucket yet.`,
-  ];
+export function allFailures({ promise }) {
+  const row = f => [f.event, f.loses, f.alarming ? h("b.bad", {}, f.outcome) : f.outcome];
+  return (
+    promise?.failures?.length > 0 && [
+      h("h2", {}, "What each failure would cost now"),
+      table(["If", "you lose", "and then"], promise.failures.map(row)),
+      h("p.none", {}, "If somebody deletes the wrong keys, restore them in ", link("Changes", "changes"), "."),
+    ]
+  );
 }

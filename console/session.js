@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The login, and what the user may do. The server enforces permissions; we only hide buttons.
 
-import { auth, get, post, request } from "./api.js";
+import { auth, get, optional, post, request } from "./api.js";
 import { plain, toBinary } from "./bytes.js";
 import { $, fill, h } from "./dom.js";
-import { here, storageKey } from "./place.js";
+import { above, goUp, here, storageKey } from "./place.js";
 import { button, choice, describe, field, toolbar } from "./ui.js";
 
 export let me = null;
@@ -17,6 +17,12 @@ export function where() {
   const branch = server.branch === "main" ? (server.outside_branch ?? "main") : server.branch;
   const what = branch === "main" ? (database ?? branch) : `branch ${branch}${database ? ` of ${database}` : ""}`;
   return name ? plain(`${what} on ${name}`) : location.host;
+}
+
+// Leaves the console of a database or a branch. It also works before a login, and if that place does not exist.
+export function backButton(kind) {
+  const top = server.database ? "All databases" : server.name ? "Back to main" : "Back to the main console";
+  return here && button(above ? `Back to ${plain(above)}` : top, goUp, kind);
 }
 
 // sessionStorage survives a reload. Unlike a cookie, the browser never sends it by itself.
@@ -36,6 +42,22 @@ function setToken(token) {
 export function logOut() {
   setToken("");
   addEventListener("pagehide", () => withStorage(storage => storage.clear())); // with the drafts
+  location.reload();
+}
+
+// Runs enable(), which turns authentication on, and logs in. Other requests wait meanwhile, instead of asking.
+export async function logInAfter(enable, user, password) {
+  const { promise, resolve } = Promise.withResolvers();
+  pendingLogin = promise;
+  try {
+    await enable();
+  } catch (e) {
+    pendingLogin = null;
+    resolve();
+    throw e;
+  }
+  const login = password && (await optional(post("/login", { user, password })));
+  if (login) setToken(login.token);
   location.reload();
 }
 
@@ -91,7 +113,7 @@ function showLogin(done, isOptional) {
       choice("Method", methods, "password", method => fill(fields, loginFields(method))),
       fields,
       error,
-      toolbar(h("button.primary", {}, "Log in"), isOptional && button("Cancel", () => dialog.close())),
+      toolbar(h("button.primary", {}, "Log in"), isOptional ? button("Cancel", () => dialog.close()) : backButton()),
     ),
   );
   document.body.append(dialog);

@@ -41,7 +41,7 @@ addEventListener("keydown", e => {
     return;
   }
   const name = { ArrowDown: "j", ArrowUp: "k" }[e.key] || e.key;
-  if (name !== e.key && e.target.closest("[role=slider], .scroll, .diff, pre, fieldset")) return;
+  if (name !== e.key && e.target.closest("[role=slider], .scroll, .diff, pre, fieldset, .about")) return;
   if (e.key === "Enter" && e.target.closest("a, button, summary")) return;
   const hit = own[name] || everywhere[name];
   if (hit) {

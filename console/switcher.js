@@ -25,6 +25,7 @@ export async function switchBranch() {
     text: `This is ${server.branch}. Each branch has its own login.`,
     fields: options.length ? select("Branch", "name", options) : field("Branch", "name", "", { required: true }),
     action: "Open",
+    advice: { "unknown-database": "Check the name in the Branch field." },
     submit: ({ name }) => openBranch(name, location.hash.replace(/^(#\/branches)\?.*/, "$1")),
   });
 }

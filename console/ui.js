@@ -102,6 +102,9 @@ export const select = (label, name, options) =>
     ),
   );
 
+export const checkbox = (text, name, more) =>
+  h("label.check", {}, h("input", { type: "checkbox", name, ...more }), ` ${text}`);
+
 export const empty = (heading, text, ...actions) =>
   h("div.empty", {}, h("h2", {}, heading), text && h("p", {}, text), actions.length > 0 && toolbar(actions));
 
@@ -145,19 +148,20 @@ export const skeleton = (lines = 6) =>
     Array.from({ length: lines }, () => h("i")),
   );
 
-const nameOf = control => control.ariaLabel ?? control.textContent;
+const nameOf = control => control.dataset.name ?? control.ariaLabel ?? control.textContent;
 const controlsNamed = (name, el) =>
   [...el.querySelectorAll("a, button, input, select, summary, [tabindex]")].filter(c => nameOf(c) === name);
 
 // Returns a function that puts the focus back, on the control of the same name if redrawing `el` has replaced it.
 export function keepFocus(el) {
   const old = document.activeElement;
-  if (!el.contains(old)) return () => {};
+  if (old === document.body || !el.contains(old)) return () => {};
   const index = controlsNamed(nameOf(old), el).indexOf(old);
   return () => {
     if (document.activeElement !== document.body && document.activeElement.checkVisibility()) return;
     const same = old.isConnected ? old : controlsNamed(nameOf(old), el)[index];
-    (same ?? $("#main")).focus({ preventScroll: true });
+    same?.focus({ preventScroll: true });
+    if (document.activeElement !== same) $("#main").focus({ preventScroll: true });
   };
 }
 
@@ -200,8 +204,10 @@ addEventListener("t4-changed", () => checkViews(true));
 // revision or, for what changes without one, `every` so many ms. hasChanged() may find that the view is still right.
 // While isHeld(), or while the user selects text, `el` only says that it is out of date, and offers to reload.
 export function follow(el, reload, { every, isHeld, hasChanged } = {}) {
-  let [revision, readAt, isDirty, isBusy] = [pulse.revision, Date.now(), false, false];
+  let [revision, isDirty, isBusy] = [pulse.revision, false, false];
+  let restsUntil = Date.now() + (every ?? 0);
   const note = h("p.stale", { role: "status" }, "This is out of date. ", button("Reload", update, "link"));
+  const admit = () => note.isConnected || el.append(note);
   async function update() {
     const refocus = keepFocus(note);
     note.remove();
@@ -209,30 +215,35 @@ export function follow(el, reload, { every, isHeld, hasChanged } = {}) {
     await reload();
   }
   async function check(isUrgent) {
-    isDirty ||= isUrgent || (every ? Date.now() - readAt >= every : pulse.revision !== revision);
+    if (isUrgent) restsUntil = 0;
+    isDirty ||= isUrgent || Boolean(every) || pulse.revision !== revision;
     // Redrawing a pressed button would swallow the click.
     if (!isDirty || isBusy || (!isUrgent && el.matches(":active"))) return;
-    [revision, readAt, isDirty, isBusy] = [pulse.revision, Date.now(), false, true];
+    const start = Date.now();
+    if (start < restsUntil) return !every && restsUntil - start > 3000 && admit();
+    [revision, isDirty, isBusy, restsUntil] = [pulse.revision, false, true, null];
     try {
       if (hasChanged && !(await hasChanged())) note.remove();
-      else if (isHeld?.() || (!isUrgent && hasSelection(el))) admit();
-      else await update();
+      else if (!isHeld?.() && (isUrgent || !hasSelection(el))) await update();
+      else isDirty = true;
     } catch (e) {
       if (e.name !== "AbortError") logIfBug(e);
-      admit();
+      isDirty = true;
     }
     isBusy = false;
-  }
-  function admit() {
-    isDirty = true;
-    if (!note.isConnected) el.append(note);
+    if (restsUntil === 0) return check(true);
+    if (isDirty) admit();
+    // On a busy database, an expensive view must not keep the server reading all the time.
+    restsUntil = Date.now() + (every ?? Math.min(2 * (Date.now() - start), 20000));
   }
   views.set(el, check);
 }
 
 // load() and follow() in one. It redraws only if the response differs. Returns a function that loads again at once.
+// Its member redraw() shows the last response again, as for another filter.
 export function live(el, read, show, { lines, ...options } = {}) {
-  let shown; // the response on the screen, as JSON
+  let last; // the response on the screen
+  let shown; // the same as JSON, before show() could change it
   let newer; // the promise of the response that hasChanged() has asked for
   function take() {
     const response = newer ?? read();
@@ -240,16 +251,16 @@ export function live(el, read, show, { lines, ...options } = {}) {
     return response;
   }
   function draw(response) {
-    shown = JSON.stringify(response);
+    [last, shown] = [response, JSON.stringify(response)];
     return show(response);
   }
-  function redraw() {
+  function update() {
     shown = null;
     return load(el, take, draw, lines);
   }
   function reload() {
-    newer = null;
-    return redraw();
+    [last, newer] = [];
+    return update();
   }
   async function hasChanged() {
     newer = Promise.resolve(read());
@@ -257,13 +268,10 @@ export function live(el, read, show, { lines, ...options } = {}) {
     if (!differs) newer = null;
     return differs;
   }
-  follow(el, redraw, { hasChanged, ...options });
+  follow(el, update, { hasChanged, ...options });
   reload();
-  return reload;
+  return Object.assign(reload, { redraw: () => last && shown && load(el, () => last, show) });
 }
-
-// Like load(), but leaves a selection alone.
-export const refresh = (el, ...more) => hasSelection(el) || load(el, ...more);
 
 // Waits for the section above, so that it cannot push this one down while the user reads.
 export const after = async (above, response) => (await Promise.all([above, response]))[1];
@@ -341,7 +349,13 @@ export function ask({ heading, text, fields, action, danger, submit, cancel, adv
       }),
   );
   const form = h("form", { onsubmit }, h("h2", {}, heading), h("p", {}, text), fields, error, actions);
-  const dialog = h("dialog", { "aria-label": heading, onclose: () => dialog.remove() }, form);
+  // The action may redraw the page, and with it the button that has opened this dialog.
+  const refocus = keepFocus(document.body);
+  function onclose() {
+    dialog.remove();
+    refocus();
+  }
+  const dialog = h("dialog", { "aria-label": heading, onclose }, form);
   document.body.append(dialog);
   dialog.showModal();
   // The first control may be a danger's checkbox far below. Reading starts at the top.

@@ -25,39 +25,19 @@ import outagetest
 import sitetest
 import t4test
 from clustertest import Cluster
-from consoletest import TAP, TOOLS, Console, chromium, expect
+from consoletest import TAP, Console, expect, open_browser
 from fleettest import Fleet
 from kube import BLOG, BLOG_SECRET, HOSTILE, SECRET, WEB, Kube
 from resttest import Rest, key_path
+from screens import AUDIT, DESKTOP, PHONE, SHOTS, another_tab, look_at
 from shop import COUNTRIES, PAYMENT, Shop, checked, payment, put, put_all
 
-SHOTS = pathlib.Path(t4test.BUILD_DIR, "console-shots")
 BANNER, FLAG = "/config/banner.txt", "/config/flags/new-basket.json"
 OWN_FLAGS = ("--listen=", "--data-dir=", "--metrics-addr=")  # a test's server has its own
-DESKTOP, PHONE = {"width": 1200, "height": 720}, {"width": 390, "height": 760}
-AUDIT = """async () => {
-  const { violations } = await axe.run(document, { runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa"] });
-  const wide = [...document.querySelectorAll("body, main, .detail, dialog")].filter(e => e.scrollWidth > e.clientWidth + 1);
-  return [...violations.map(v => `${v.id}: ${v.nodes[0].html}`), ...wide.map(e => `${e.tagName} scrolls sideways`)];
-}"""
-# The manual's pictures should not show a test's temporary folders.
-SHOW_USUAL_PATHS = r"""() => {
-    const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
-    while (texts.nextNode())
-        texts.currentNode.data = texts.currentNode.data.replace(/(fault\+)?file:\/\/\S*\/t4test-[^/]*\/store/g, "s3://shop/t4")
-            .replace(/(\/[\w.-]+)*\/t4test-[^/]*\/data/g, "/var/lib/t4");
-}"""
 
 
 def before_mistake(shop):
     return time.strftime("%Y-%m-%dT%H:%M:00Z", shop.before_mistake)
-
-
-@contextlib.contextmanager
-def another_tab(ui, server, **options):
-    tab = Console(ui.page.context.browser, server, **options)
-    yield tab
-    tab.page.close()
 
 
 def looks(ui, shop):
@@ -78,26 +58,6 @@ def looks(ui, shop):
         ui.open("overview")
         ui.shows("Healthy", "body")
     look_at(ui, views)
-
-
-def look_at(ui, views):
-    """A view is a page, its query, a text to wait for, and buttons to click before that."""
-    ui.page.evaluate(pathlib.Path(TOOLS, "node_modules", "axe-core", "axe.min.js").read_text())
-    for device, size in (("phone", PHONE), ("desktop", DESKTOP)):
-        ui.page.set_viewport_size(size)
-        for name, (page, query, text, *buttons) in views.items():
-            with ui.test("%s fits a %s, and axe finds nothing in light or dark" % (name, device)):
-                ui.open(page, **query)
-                for button in buttons:
-                    ui.click(button)
-                ui.shows(text, "main, dialog")
-                ui.lacks(".skeleton, .problem, .timebar:visible:empty")
-                ui.page.mouse.move(0, 0)
-                for scheme in ("dark", "light"):
-                    ui.page.emulate_media(color_scheme=scheme)
-                    ui.complaints += ui.page.evaluate(AUDIT)
-                    ui.page.evaluate(SHOW_USUAL_PATHS)
-                    ui.page.screenshot(path=SHOTS / ("%s-%s-%s.png" % (name, device, scheme)))
 
 
 def keyboard(ui, shop):
@@ -350,7 +310,7 @@ def durability(ui, shop):
     shop.store.control()
     with ui.test("the warning ends with the outage"):
         ui.open("overview")
-        ui.shows("Nothing. Every acknowledged write is in the bucket")
+        ui.shows("No data. Every acknowledged write is in the bucket")
 
 
 def limited_user(ui, shop):
@@ -851,8 +811,8 @@ def standby(ui, _shop):
         sitetest.pair(primary, copy, is_named=False)
         with another_tab(ui, copy.first) as tab:
             tab.open("overview")
-            look_at(tab, {"standby": ("overview", {}, "Losing the primary would cost the last"),
-                          "standby-durability": ("durability", {}, "Losing the primary")})
+            look_at(tab, {"standby": ("overview", {}, "The writes of the last"),
+                          "standby-durability": ("durability", {}, "If the primary is lost")})
             copy.link.control("outage")
             look_at(tab, {"standby-behind": ("overview", {}, "t4 standby status")})
 
@@ -862,7 +822,7 @@ PARTS = [looks, keyboard, the_way_back, editing, hostile_data, branches, scripts
 
 
 def main():
-    with contextlib.closing(Shop()) as shop, chromium() as browser:
+    with contextlib.closing(Shop()) as shop, open_browser() as browser:
         ui = Console(browser, shop.server, permissions=["clipboard-read", "clipboard-write"])
         ui.open("overview")
         ui.log_in("maria", "pw")

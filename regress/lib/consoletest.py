@@ -1,6 +1,7 @@
-"""consoletest.py - drives the console in Chromium with Playwright.
+"""consoletest.py - drives the console in Chromium or Firefox with Playwright.
 
-regress/console/build installs Playwright. CHROMIUM names the browser if it is not on the PATH.
+regress/console/build installs Playwright. T4_BROWSER=firefox chooses Firefox, which Playwright drives through
+WebDriver BiDi. CHROMIUM and FIREFOX name the browsers if they are not on the PATH.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -20,26 +21,37 @@ TOOLS = os.path.join(t4test.BUILD_DIR, "browser")
 # The headless shell has no windows or toolbars, and needs half the CPU time.
 LIGHT_CHROMIUM = os.environ.get("CHROMIUM") or shutil.which("chromium-headless-shell") or shutil.which("chromium")
 CHROMIUM = os.environ.get("CHROMIUM") or shutil.which("chromium") or LIGHT_CHROMIUM
+FIREFOX = os.environ.get("FIREFOX") or shutil.which("firefox-esr") or shutil.which("firefox")
+IS_FIREFOX = os.environ.get("T4_BROWSER") == "firefox"
 TIMEOUT_MS = int(os.environ.get("T4_BROWSER_TIMEOUT", "120")) * 1000
 # The browser talks only to the test's server.
 FLAGS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
          "--disable-component-update", "--disable-sync", "--no-proxy-server",
          "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+PREFERENCES = {"network.dns.disabled": True, "network.trr.mode": 5, "network.proxy.type": 0,
+               "network.captive-portal-service.enabled": False, "network.connectivity-service.enabled": False,
+               "dom.push.connection.enabled": False, "browser.region.network.url": "", "app.normandy.enabled": False,
+               "services.settings.server": "data:,#remote-settings-dummy/v1", "toolkit.telemetry.server": "",
+               # WebDriver BiDi cannot set these for one tab.
+               "ui.prefersReducedMotion": 1, "dom.events.testing.asyncClipboard": True}
 
 sys.path[:0] = glob.glob(os.path.join(TOOLS, "lib", "python*", "site-packages"))
 try:
     from playwright.sync_api import Error, expect, sync_playwright
 except ImportError:
     TAP.skip_all("Playwright is missing: run regress/console/build " + TOOLS)
-if CHROMIUM is None:
+if IS_FIREFOX and FIREFOX is None:
+    sys.exit("Firefox is missing: install Debian's package firefox-esr")
+if not IS_FIREFOX and CHROMIUM is None:
     TAP.skip_all("Chromium is missing: install Debian's package chromium")
 expect.set_options(timeout=TIMEOUT_MS)
 
 
 @contextlib.contextmanager
-def chromium(program=CHROMIUM):
+def open_browser(chromium=CHROMIUM):
     with sync_playwright() as playwright, contextlib.closing(
-            playwright.chromium.launch(executable_path=program, args=FLAGS)) as browser:
+            playwright.firefox.launch(channel="moz-firefox", executable_path=FIREFOX, firefox_user_prefs=PREFERENCES)
+            if IS_FIREFOX else playwright.chromium.launch(executable_path=chromium, args=FLAGS)) as browser:
         yield browser
 
 

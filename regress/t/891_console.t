@@ -22,7 +22,7 @@ import kubevalues
 import storetest
 import t4test
 from branchtest import ask, must
-from consoletest import LIGHT_CHROMIUM, TAP, Console, chromium, expect
+from consoletest import LIGHT_CHROMIUM, TAP, Console, expect, open_browser
 from fleettest import PATIENT, Fleet
 from outsidetest import Prefixes
 from resttest import Reply, Rest, key_path
@@ -409,9 +409,10 @@ def fleet(browser):
         with ui.test("the overview has the list of t4 doctor"):
             ui.open("overview")
             ui.shows("No. The catalog has authentication off")
+            ui.shows("Turn authentication on in Access")
             ui.shows("The database full has run out of space")
             found = json.loads(server.t4("doctor", "--json", *PATIENT)[1])["findings"]
-            expect(ui.find(".finding code")).to_have_text([finding["command"] for finding in found])
+            expect(ui.find(".finding code")).to_have_text([f["command"] for f in found if f["command"] != "t4 auth enable"])
 
 
 def main():
@@ -425,7 +426,7 @@ def main():
                    api.put("/users/root/roles/root"), api.put("/auth", {"enabled": True})]
         assert all(reply.status < 300 for reply in replies), replies
         delivery(server)
-        with chromium(LIGHT_CHROMIUM) as browser:
+        with open_browser(LIGHT_CHROMIUM) as browser:
             ui, root = Console(browser, server, tls=True), api.log_in("root", "pw")
             for part in (pages, editing, going_back, objects, accounts, branches, several_prefixes):
                 if not TAP.failed:
