@@ -217,9 +217,9 @@ def repaired_without_disk(d):
     for key in ("leader-lock", "manifest+/latest"):
         Path(path_of(east.store), key).unlink()
     d.world.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
-    step, = look(d, east.store)["steps"]
-    yield step["action"] == "start" and [loss["after_revision"] for loss in step["gives_up"]] == [max(d.ledger.books[""].meaning) - 1], \
-        "after a repair, the start names the write that was never uploaded", step
+    step, _ = look(d, east.store)["steps"]
+    yield "--accept-loss" in step["words"] and [loss["after_revision"] for loss in step["gives_up"]] == [max(d.ledger.books[""].meaning) - 1], \
+        "after a repair, the plan names the write that was never uploaded", step
 
 
 @case("asynchronous")
@@ -976,7 +976,7 @@ def old_disk_after_recovery(d):
     accept_loss(d)
     machine.start()
     d.must("the start", lambda: not machine.runs or machine.leads())
-    yield not machine.runs and "t4 recover" in machine.last_log(), "the old disk does not continue its history behind the gap", machine.last_log()
+    yield serves(d, machine) and glob.glob(machine.disk.path + "/replaced-*"), "the old disk does not continue its history behind the gap", machine.last_log()
 
 
 @case("single")

@@ -123,8 +123,8 @@ def branch(d):
     machine.kill()
     copy_tree(machine.disk.path, copy)
     plan = look(d, east.store, copy, "--to=" + east.new_store())
-    yield commands(plan) == [("run", "store", "reseed")] and any("all of unused" in loss["text"] for loss in plan["steps"][0]["gives_up"]), \
-        "a re-seed from a copied directory names the branch that only the store has", plan
+    yield commands(plan) == [("run", "store", "reseed")] and plan["next_store"] == east.store and "unused" not in str(plan["steps"]), \
+        "a re-seed from a copied directory keeps the branch that only the store has", plan
 
 
 @case("lock", hosted="fleet")
@@ -952,9 +952,8 @@ def survivor_is_lost_too(d):
     set_store_back(d)
     d.ledger.excuse("the loss of its disk and its store")
     d.ledger.revisions_may_recur = True  # no copy remembers its jump (I10)
-    plan = look(d, east.store, "--endpoints=" + ",".join(m.address for m in east.running()), "--take-over-now")
-    d.world.t4(*next(step["words"] for step in plan["steps"] if "--alone" in step["words"]))
-    yield serves(d, east.machines[1]), "the plan's command lets them go on"
+    d.operator.follow_plan()
+    yield serves(d, east.machines[1]), "the plan lets them go on"
 
 
 def forget_members(d, writes):

@@ -789,4 +789,78 @@ def old_voters_without_manifest(d):
     yield advice_keeps(d, ""), "the advice keeps it"
 
 
+def leave_disk_with_more(d):
+    """Returns that disk, and the keys that it has. The machine gets an empty one."""
+    machine, = d.world.primary.machines
+    old, state = machine.disk, d.ledger.write(machine, "")
+    machine.kill()
+    machine.swap_disk()
+    d.ledger.excuse("the recovery", lambda write: not write.is_stored)
+    return old, state
+
+
+def steps_aside(d, disk, state, *flags):
+    machine = disk.machine
+    machine.swap_disk(disk)
+    machine.start(*flags)
+    yield serves(d, machine), "the old disk's server goes on with the chosen history", machine.last_log()
+    saved, = Path(disk.path).glob("replaced-*")
+    keys = d.world.t4("inspect", "list", f"--data-dir={saved}").stdout
+    yield str(saved) in machine.last_log() and all(f"/w/{key}" in keys for key in state), "it names a folder that has all its writes", keys
+
+
+@case("asynchronous")
+def disk_obeys_recovery(d):
+    old, state = leave_disk_with_more(d)
+    d.world.t4("recover", "--object-store=" + d.world.primary.store, "--accept-loss", "--take-over-now", "--above-revision=1")
+    yield from steps_aside(d, old, state)
+
+
+@case("asynchronous")
+def disk_obeys_reseed_after_crash(d):
+    east = d.world.primary
+    old, state = leave_disk_with_more(d)
+    d.ledger.excuse("the re-seed")
+    empty(path_of(east.store))
+    d.world.t4("store", "reseed", "--data-dir=" + d.disk_snapshots[old.machine][1], "--to=" + east.store, "--accept-loss")
+    os.renames(old.path + "/wal", old.path + "/replaced-new/wal")  # an earlier start got this far
+    yield from steps_aside(d, old, state)
+
+
+@case("asynchronous")
+def disk_with_own_decision_refuses(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.stop()
+    words = "recover", "--object-store=" + east.store, "--accept-loss", "--take-over-now", "--above-revision=1"
+    d.world.t4(*words)
+    machine.start()
+    d.must("a write", lambda: serves(d, machine))
+    machine.kill()
+    set_store_back(d)
+    for _ in range(3):  # so its counters are higher than the disk remembers
+        d.world.t4(*words)
+    machine.start()
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    yield not machine.runs and not list(Path(machine.disk.path).glob("replaced-*")), "if both have been recovered, nobody has chosen", machine.last_log()
+
+
+@case("asynchronous")
+def disk_continues_damaged_log(d):
+    east = d.world.primary
+    machine, = east.machines
+    first, _ = write_some(d, 1), write_some(d, 2)
+    d.ledger.write(machine, "")
+    machine.kill()
+    zero(max(Path(path_of(east.store), "wal+").iterdir()))
+    plan = look(d, machine.disk.path)
+    yield commands(plan) == [("run", "store", "reseed")] and plan["next_store"] == east.store, "the plan keeps the store's URL", plan
+    d.world.t4("recover", machine.disk.path, "--apply=" + plan["plan"])
+    machine.swap_disk()
+    machine.start()
+    yield serves(d, machine), "the store then has every write of that disk"
+    done = d.world.t4("inspect", "list", "--object-store=" + east.store, f"--rev={first}")
+    yield f"/w/{d.ledger.books[''].meaning[first]}" in done.stdout, "and its history", done
+
+
 run_cases()

@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """356_recover_archive.t - t4 recover when an archive after the newest checkpoint is damaged.
 
-No command gives up such an archive in place, so a plan must not advise --accept-loss for it.
-
 SPDX-License-Identifier: Apache-2.0
 """
 
@@ -15,7 +13,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
-from cases import advice_keeps, case, commands, first_command_works, look, run_cases, serves  # noqa: E402
+from cases import advice_keeps, case, commands, failed_checks, first_command_works, look, run_cases, serves  # noqa: E402
 from operations import fill_archive, ruin_archive  # noqa: E402
 from sites import path_of  # noqa: E402
 
@@ -51,9 +49,19 @@ def goes_on_after_first_archive(d, last, *stores):
     yield serves(d, d.world.primary.machines[0]), "a server has that part, and uses no revision again"
 
 
+def goes_on_in_place(d, last, database, *copies):
+    words = d.world.primary.store, *copies, "--take-over-now"
+    plan = look(d, *words)
+    kept = next(loss["after_revision"] for step in plan["steps"] for loss in step["gives_up"] if loss.get("database") == database)
+    yield commands(plan)[0][1] == "recover" and 40 < kept < last, "the plan continues from the part before the damage", plan
+    yield first_command_works(d, *words) and not failed_checks(d), "that command leaves a sound store"
+    d.world.primary.start()
+    yield serves(d, d.world.primary.machines[0], database), "a server has that part, and uses no revision again"
+
+
 @case("single")
 def no_disk(d):
-    yield from goes_on_after_first_archive(d, lose_second_archive(d, d.world.primary), d.world.primary.store)
+    yield from goes_on_in_place(d, lose_second_archive(d, d.world.primary), "")
 
 
 @case("single", standby=True)
@@ -63,11 +71,25 @@ def older_copies(d):
     west.kill()
     last = lose_second_archive(d, east)
     os.utime(snapshot)  # as a download does
-    yield from goes_on_after_first_archive(d, last, east.store, west.store, snapshot)
+    yield from goes_on_in_place(d, last, "", west.store, snapshot)
 
 
 @case("single", hosted="fleet")
 def catalog(d):
+    east = d.world.primary
+    archives = path_of(east.store) + "/catalog/log+/*"
+    d.must("two archives", lambda: all(d.admin("put", "key", "value", "--database=catalog") for _ in range(8)) and len(glob.glob(archives)) > 1)
+    d.ledger.write(east.machines[0], "blue", durable=True)
+    ruin_archive(d, east, max(glob.glob(archives)))
+    east.machines[0].swap_disk()
+    d.world.shelf.clear()
+    yield first_command_works(d, east.store, "--take-over-now") and not failed_checks(d), "the catalog continues from before the damage"
+    east.start()
+    yield serves(d, east.machines[0], "blue"), "and its databases have all their writes"
+
+
+@case("single", hosted="fleet")
+def catalog_without_readable_part(d):
     east = d.world.primary
     archives = path_of(east.store) + "/catalog/log+/*"
     d.must("an archive", lambda: d.admin("put", "key", "value", "--database=catalog") and glob.glob(archives))
@@ -110,13 +132,7 @@ def segments_are_left_at_standby(d):
 
 @case("single", hosted="branch")
 def branch(d):
-    east = d.world.primary
-    last = lose_second_archive(d, east, "preview")
-    said = d.world.t4("recover", "--object-store=" + east.store).stdout
-    yield "--accept-loss" not in said, "the report does not call the store sound", said
-    words = re.search(r"t4 (restore --from=.*) --into=URL", said)[1].split()
-    done = d.world.t4(*words, "--into=" + d.world.url(d.world.new_name("new")))
-    yield done.returncode == 0 and 40 < int(re.search(r"revision (\d+)", done.stdout)[1]) < last, "its command saves the part before the damage", done
+    yield from goes_on_in_place(d, lose_second_archive(d, d.world.primary, "preview"), "preview")
 
 
 run_cases("1063:damage-archive,restore-in-place,lose-small-objects",  # members with all writes cannot pass it

@@ -826,7 +826,7 @@ def killed_cluster(cluster, given):
         server.start(wait=False)
     found = retry(cluster.settle()[0].client.range, b"late")
     if given == "all":
-        assert found.kvs and found.header.revision == revision
+        assert found.kvs[0].mod_revision == revision and found.header.revision > JUMP
     else:
         assert not found.kvs and found.header.revision > JUMP and list(pathlib.Path(leader.data_dir).glob("divergent-*"))
     assert state(leader) == state(behind) == state(from_store_alone(cluster))

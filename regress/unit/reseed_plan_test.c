@@ -60,23 +60,22 @@ static const struct scene scenes[] = {
     /* Which copy is taken. */
     {.n = 2, "a leads, b follows epoch=7 reachable=2", WHOLE("leader a")},
     {.n = 3, "b leads, a is_uncertain" AHEAD, WHOLE("leader b")},
-    {.n = 2, "a leads, b term=3 last_term=3" AHEAD, WHOLE("b")},
-    {.n = 2, "b leads, a term=3 last_term=3" AHEAD, WHOLE("a")},
-    {.n = 3, "b" AHEAD, WHOLE("b")},
-    {.n = 2, "a last_index=12 committed=8, b term=3 last_term=3", WHOLE("b")},
+    {.n = 2, "a leads, b term=3 last_term=3" AHEAD, OWN("b above 20"), JUMPS},
+    {.n = 2, "b leads, a term=3 last_term=3" AHEAD, OWN("a above 20"), JUMPS},
+    {.n = 3, "b" AHEAD, OWN("b above 20"), JUMPS},
+    {.n = 2, "a last_index=12 committed=8, b term=3 last_term=3", OWN("b above 20"), JUMPS},
     {.n = 2, "a last_index=15 committed=15, b era=10" AHEAD, "",
      "other writes|the copy on b" REFUSED},
-    {.n = 2, "a lack=gap", WHOLE("b")},
-    {.n = 2, "a last_term=0", WHOLE("b")},
-    {.n = 2, "a last_term=0, b lack=gap", WHOLE("a")},
-    {.n = 2, "b last_index=8 seen_index=9", WHOLE("a")},
-    {.n = 2, "b last_index=8 seen_index=10", WHOLE("a")},
-    {.n = 3, UNORDERED ", c generation=2 last_index=9", WHOLE("a")},
-    /* Revisions jump unless the intact logs of all members were read. */
+    {.n = 2, "a lack=gap", OWN("b above 20"), JUMPS},
+    {.n = 2, "a last_term=0", OWN("b above 20"), JUMPS},
+    {.n = 2, "a last_term=0, b lack=gap", OWN("a above 20"), JUMPS},
+    {.n = 2, "b last_index=8 seen_index=9", OWN("a above 20"), JUMPS},
+    {.n = 2, "b last_index=8 seen_index=10", OWN("a above 20"), JUMPS},
+    {.n = 3, UNORDERED ", c generation=2 last_index=9", OWN("a above 20"), JUMPS},
+    /* Without a leader, revisions jump above all that any donor may have had. */
     {.n = 1, "", OWN("a above 20"), "from a up to revision 20|re-seeded"},
     {.n = 2, "", OWN("a above 50"), JUMPS, .above = 50},
-    {.n = 2, "ab members=3 generation=2", OWN("a above 20"), JUMPS},
-    {.n = 2, "b is_copied", OWN("a above 20"), JUMPS},
+    {.n = 2, "ab generation=2", OWN("a above 20"), JUMPS},
     {.n = 2, "b defect=torn, b@list name=x branch=x id=5", OWN("a above 20"), "on b: torn|" JUMPS},
     {.n = 2, "b is_uncertain", OWN("a above 20"), "on b is or was damaged|" JUMPS},
     {.n = 2, "ab generation=2, b is_uncertain", OWN("a above 20 and 1 jumps"), "damaged|" JUMPS},
@@ -96,8 +95,8 @@ static const struct scene scenes[] = {
      "only old|" JUMPS "|old is fenced|change --object-store", .accepts = true},
     {.n = 1, LED "a@fence previous=old previous_is_usable", WHOLE("leader a") "|old cannot be fenced|change"},
     /* A copy fails its verification. */
-    {.n = 2, "a@seed defect=bit", OWN("a") OWN("b above 20"), "on a: bit|" JUMPS},
-    {.n = 2, "a@seed defect=bit, a" AHEAD, OWN("a"), "on a: bit" REFUSED},
+    {.n = 2, "a@seed defect=bit", OWN("a above 20") OWN("b above 20"), "on a: bit|" JUMPS},
+    {.n = 2, "a@seed defect=bit, a" AHEAD, OWN("a above 20"), "on a: bit" REFUSED},
     {.n = 1, "a@seed defect=bit", OWN("a above 20"), "bit|no copy is left|every copy",
      .status = T4_E_CORRUPT, .accepts = true},
     {.n = 1, LED SHOP ", a:shop@seed defect=bit", LED_OWN "seed shop from a above 20;",
@@ -244,7 +243,7 @@ answer(const struct scene *s, size_t donor, const char *name, const char *step)
     r->databases = a.list;
     r->member_id = donor + 1;
     eras_found(&a.eras, 1, 1, 1, 0);
-    snprintf(a.facts, sizeof a.facts, "%s members=%zu, %s", copy, s->n, s->facts);
+    snprintf(a.facts, sizeof a.facts, "%s, %s", copy, s->facts);
     apply_clause(&a, 0, "", strtok_r(a.facts, ",", &rest));
     r->revision = is_examined ? r->revision : 99;
     for (char *clause;

@@ -36,13 +36,13 @@ print_store(const struct target *t, const struct recovery *r)
 {
     char time[WHEN_BYTES], when[WHEN_BYTES + 3] = "";
 
-    if (r->index > 0)
-        snprintf(when, sizeof when, " (%s)", when_format(r->time_ms, time));
+    if (r->last.index > 0)
+        snprintf(when, sizeof when, " (%s)", when_format(r->last.time_ms, time));
     printf("database: %s\nmembers:", target_name(t, NULL));
     for (uint32_t i = 0; i < r->lock.n_members; i++)
         printf(" %" PRIx64, r->lock.member[i].id);
     printf("\nlast leader: %s\n", r->lock.address);
-    printf("kept: everything up to revision %" PRId64 "%s\n", r->revision, when);
+    printf("kept: everything up to revision %" PRId64 "%s\n", r->last.revision, when);
 }
 
 static void
@@ -81,8 +81,8 @@ print_outcome_json(const char *url, const struct recovery *r, bool is_alone)
     jw_bool(&json, "alone", is_alone);
     jw_bool(&json, "loss_accepted", r->is_needed && !is_alone);
     jw_text(&json, "last_leader", r->lock.address);
-    jw_number(&json, "kept_revision", r->revision);
-    jw_unsigned(&json, "kept_time_ms", r->time_ms);
+    jw_number(&json, "kept_revision", r->last.revision);
+    jw_unsigned(&json, "kept_time_ms", r->last.time_ms);
     jw_number(&json, "new_revision", r->new_revision);
     jw_object_end(&json);
     print_json(&json);
@@ -126,6 +126,9 @@ recover_store(const struct invocation *v, const struct run_options *o,
     progress_begin("recover", "run the same command again", NULL);
     progress_show("reading the log in the store");
     status = recovery_run(&options, &r, &error);
+    if (r.meets_lost_archive && r.last.index > 0 && set->accept_loss &&
+        (status = recovery_await_silence(&options, &error)) == T4_OK)
+        status = store_pass_archive(&o->set, flags->tmp, &options, &r, &error);
     progress_end();
     if (status != T4_OK)
         return complain(v, &error, EXIT_FAILED);
@@ -155,14 +158,20 @@ retire_store(const struct invocation *v, const struct run_options *o,
     char to[LOCATION_BYTES], own[LOCATION_BYTES];
     struct error error = {0};
 
-    (void)o;
     if (!url_may_be_shown(f->replaced_by))
         return misused(v, "name the store that goes on", "--replaced-by is not a URL");
     url_address(f->replaced_by, false, to);
     url_address(object_url(store), false, own);
     if (reseed_lies_in(own, to))
         return misused(v, "name the store that goes on", "a store cannot replace itself");
-    if (store_retire(env_posix(), store, to, &error) != T4_OK)
+    if (url_lacks_folder(env_posix(), f->replaced_by))
+        return misused(v, "name the store that goes on", "%s does not exist", to);
+    if (recovery_await_silence(
+            &(struct recovery_options){
+                env_posix(), store, o->set.lead.timeout_ns,
+                .wait_second = o->set.lead.take_over_now ? nullptr : wait_second},
+            &error) != T4_OK ||
+        store_retire(env_posix(), store, to, &error) != T4_OK)
         return complain(v, &error, EXIT_FAILED);
     if (!PRINT_FACTS(TEXT_FACT("store", own), TEXT_FACT("replaced_by", to)))
         printf("no server can use %s any more; its objects stay\n", own);

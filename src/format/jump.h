@@ -59,7 +59,7 @@ int64_t jump_revision(struct jump j);
 
 /*
  * The last step, for a jump that begins an era: sets it apart from another side's jump for the same
- * cause.  It reads the era's cause and id.  join_encode_reset() calls it.
+ * cause.  It reads the era's cause and id.  era_encode_reset() calls it.
  */
 struct new_era;
 int64_t jump_into_era(int64_t revision, const struct new_era *era);

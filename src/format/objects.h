@@ -129,6 +129,17 @@ lock_is_repaired(const struct lock_object *l)
 }
 
 /*
+ * Whoever replaces a lock without knowing every term that is in use skips so many.  Each number
+ * leaves room for those before it, and all fit the ten digits that keys have for a term.
+ */
+#define LOST_LOCK_TERMS 1000u     /* a rival may have taken the lost lock */
+#define RESEED_TERMS 1000000u     /* a server that the command has not seen */
+#define FENCE_TERMS 5000000u      /* a late copier may bring it into the promoted chain */
+#define VOTERS_TERMS 10000000u    /* they take terms that the lock never learns of */
+#define BACKUP_TERMS VOTERS_TERMS /* a surviving server may remember those */
+#define PROMOTION_TERMS 30000000u /* the old site may go on to any of these */
+
+/*
  * `t4 store repair` gives the lock back to its last holder.  It adds a fixed number of terms, so
  * that the holder can still tell whether it has had the last one: a leader of term 7 knows that
  * nobody has led between itself and the repairs with the terms 10,014 and 20,021.

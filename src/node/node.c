@@ -379,6 +379,14 @@ node_open(const struct node_options *o, struct node **out, struct error *error)
         status = identity_upgrade(&n->core, error);
         role_leave(&n->role);
     }
+    if (status != T4_OK && succession_accept(&n->core, error)) {
+        struct node_options anew = *o;
+
+        anew.new_member_id = n->core.identity.member_id;
+        lead_stop_refused(&n->lead);
+        release(n);
+        return node_open(&anew, out, error);
+    }
     if (status != T4_OK) {
         lead_stop(&n->lead);
         core_explain_engine_aside(&n->core, error);

@@ -208,6 +208,9 @@ retire(struct recovery_plan *p, const struct found_database *d)
 
     step_word(p, s, "--object-store=%s", d->place);
     step_word(p, s, "--accept-loss");
+    /* The mark is also meant for servers that still run there. */
+    if (!p->inventory->set->lead.take_over_now)
+        step_word(p, s, "--take-over-now");
     step_word(p, s, "--replaced-by=%.*s", (int)strcspn(p->store_url, "?"), p->store_url);
     return s;
 }

@@ -72,7 +72,6 @@ struct found_database {
     const char *failure; /* why its running server could not open it; or NULL */
     bool has_seen_more;  /* than its log has */
     bool lacks_engine;   /* a start needs a checkpoint that its log continues */
-    bool is_fenced_off;  /* another directory's fence keeps its last writes out */
     bool has_lost_store; /* its server has noticed that */
     bool reaches_store;  /* its server leads, and has no trouble with the store */
     /* A bit for each store's number: its log contradicts this one, or is not known to. */
@@ -82,8 +81,7 @@ struct found_database {
     /* In a store */
     enum store_state state;
     struct lock_object lock; /* zeros if it is lost */
-    uint64_t manifest_term, checkpoint_index;
-    uint64_t damaged_entries; /* at least so many are in damaged slots at the log's end */
+    uint64_t checkpoint_index;
     /* If a lost archive breaks the log: the last archived entry.  Otherwise 0. */
     uint64_t archived_index;
     bool has_archived_slots; /* so a repair can rebuild the lost archive */

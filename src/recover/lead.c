@@ -1,8 +1,9 @@
 /*
  * lead.c - decides whether the servers can simply start, or a database needs a new era first.
  *
- * A start is enough only in the plain cases below.  In every other case we begin an era from the
- * best copy, instead of predicting what a server would do.  That costs a jump of the revisions.
+ * A start is enough if the store's log is whole, and the disks that its lock waits for are there and
+ * have the newest writes.  Otherwise we begin an era from the best copy, although the servers might
+ * get by without one.  That costs a jump of the revisions, but keeps every write that was seen.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -22,7 +23,7 @@ enum way {
 /* The copies that the lock waits for. */
 struct heirs {
     const struct found_database *best;
-    uint32_t present, undamaged, intact, lagging;
+    uint32_t present, undamaged, intact;
     bool has_leader;
 };
 
@@ -91,40 +92,26 @@ lead_note_unseen_servers(struct recovery_plan *p)
     }
 }
 
-static bool
-sees_holder(const struct recovery_plan *p, const struct found_database *stored)
-{
-    EACH_COPY (c, p->inventory) {
-        const struct found_database *d = copy_find(c, stored->name);
-
-        if (c->has_seat && d != nullptr &&
-            cluster_same_directory(d->incarnation, stored->lock.holder))
-            return true;
-    }
-    return false;
-}
-
 /* --- the servers that may lead ------------------------------------------------------ */
 
 bool
 lock_names(const struct found_database *stored, const struct found_database *d)
 {
     const struct lock_object *lock = &stored->lock;
-    bool takes_any_directory =
-        lock_has_former_voters(lock) || (lock_is_repaired(lock) && !lock_has_votes(lock));
 
     if (d->lineage != stored->lineage || d->is_diverged)
         return false;
+    /* A command knows the members' ids, but not their directories. */
     for (const struct lock_member *m = lock->member; m < lock->member + lock->n_members;
          m++)
         if (m->id == d->copy->member_id)
-            return takes_any_directory ||
+            return lock_has_former_voters(lock) ||
+                   (lock_is_repaired(lock) && !lock_has_votes(lock)) ||
                    (!d->is_copied &&
                     cluster_same_directory(d->incarnation, m->incarnation));
-    /* A holder with an earlier term has been put back to a time before it took this lock. */
-    if (lock->n_members > 0 || d->is_copied || database_has_passed_repair(d, lock) ||
-        (lock->term > d->asked_term &&
-         !(lock_is_repaired(lock) && term_is_repair_up_to(lock->term, d->asked_term))))
+    /* A repair only guesses the holder.  And one with an earlier term has been rolled back. */
+    if (lock->n_members > 0 || lock_is_repaired(lock) || d->is_copied ||
+        lock->term > d->asked_term)
         return false;
     /* A single server gets a new incarnation with --moved, even if that start then fails. */
     return lock->rule == RULE_LOCAL && d->copy->peer_address[0] == '\0'
@@ -169,9 +156,6 @@ find_heirs(const struct recovery_plan *p, const struct found_database *stored)
             continue;
         h.undamaged++;
         h.intact += database_contains(d, stored);
-        /* A running one would have caught up from the store. */
-        h.lagging +=
-            !c->is_running && database_beats(stored, d) && !database_contains(d, stored);
     }
     return h;
 }
@@ -186,28 +170,6 @@ lead_is_vacant(const struct recovery_plan *p, const struct found_database *store
 }
 
 /* --- the way ------------------------------------------------------------------------ */
-
-/*
- * True if the last leader has an intact log with all that the store has lost.  If the store can be
- * read up to entry 40, and two damaged slots follow, that log must hold at least the entries 41 and 42.
- */
-static bool
-can_upload_end(const struct found_database *d, const struct found_database *stored)
-{
-    uint64_t end = stored->summary.last_index;
-
-    if (!database_contains(d, stored) || d->is_damaged || d->oldest_index > end + 1 ||
-        d->summary.last_index < end + stored->damaged_entries ||
-        d->summary.last_index < stored->stored_index || lock_is_repaired(&stored->lock) ||
-        (stored->has_damaged_end && d->summary.last_term < stored->manifest_term))
-        return false;
-    if (d->copy->peer_address[0] == '\0') /* only it can pass a lost archive */
-        return d->failure == nullptr && (stored->archived_index == 0 ||
-                                         d->name[0] != '\0' || !d->copy->is_running);
-    /* Failed elections make lost slots look like fences, so a member needs a longer log. */
-    return !d->is_uncertain && stored->archived_index == 0 &&
-           (!stored->has_damaged_end || d->summary.last_index > end);
-}
 
 /* Returns the highest revision of the copies that were given up, or 0 if the kept one has passed it. */
 static int64_t
@@ -242,40 +204,6 @@ has_own_servers(const struct found_database *d)
            !recovery_is_unfinished(&d->lock);
 }
 
-static bool
-lock_admits(const struct found_database *stored, const struct found_database *best,
-            struct heirs h)
-{
-    const struct lock_object *lock = &stored->lock;
-    const struct found_database *heir = h.best;
-    bool is_cluster = best != nullptr && best->copy->n_servers > 0;
-
-    if (lock->n_members > 0)
-        return h.present > 0;
-    if (heir != nullptr && heir->is_fenced_off)
-        return false;
-    if (!needs_last_leader(lock))
-        return true;
-    if (lock->released)
-        return stored->name[0] != '\0' || !is_cluster;
-    /* The store can fill only damage before its own end. */
-    return heir != nullptr &&
-           !(heir->is_damaged && (database_contains(heir, stored) ||
-                                  heir->last_damaged > stored->summary.last_index));
-}
-
-/* Of three members, one intact and one damaged log are too few: the third may have the newest write. */
-static bool
-lacks_majority(const struct lock_object *lock, struct heirs h)
-{
-    if (h.present >= lock->n_members)
-        return false;
-    if (lock_has_votes(lock))
-        return h.intact == 0 || 2 * (h.intact + h.lagging) <= lock->n_members;
-    return !lock_has_former_voters(lock) &&
-           (h.intact == 0 || 2 * h.undamaged <= lock->n_members);
-}
-
 const struct found_copy *
 lead_built_in_directory(const struct recovery_plan *p)
 {
@@ -287,26 +215,49 @@ lead_built_in_directory(const struct recovery_plan *p)
     return nullptr;
 }
 
+/* True if the holder's disk has writes that the store lacks, and damage hides some of them. */
+static bool
+has_damaged_tail(const struct found_database *holder, const struct found_database *stored)
+{
+    return holder->is_damaged && (database_contains(holder, stored) ||
+                                  holder->last_damaged > stored->summary.last_index);
+}
+
+/*
+ * Of three members, two undamaged logs are enough, because each write has reached two.  With one,
+ * the operator must answer for the others.
+ */
+static enum way
+way_of_members(const struct lock_object *lock, struct heirs h, enum way era)
+{
+    if (h.present == 0)
+        return era;
+    return h.present == lock->n_members || lock_has_former_voters(lock) ||
+                   (h.intact > 0 && 2 * h.undamaged > lock->n_members)
+               ? WAY_START
+               : WAY_ALONE;
+}
+
 static enum way
 way_of(const struct recovery_plan *p, const struct found_database *stored)
 {
     const struct lock_object *lock = &stored->lock;
     const struct found_database *best = best_directory(p, stored->name);
     const struct heirs h = find_heirs(p, stored);
-    /* No era from the store can pass a lost archive. */
-    bool has_more = database_contains(best, stored) && best_directory(p, "") != nullptr &&
-                    (best->revision > stored->revision || stored->archived_index != 0);
-    enum way era = has_more ? WAY_FROM_DIRECTORY : WAY_FROM_STORE;
+    bool is_ahead = best_directory(p, "") != nullptr && database_contains(best, stored) &&
+                    (!database_contains(stored, best) || stored->archived_index != 0),
+         has_more = is_ahead && best->revision > stored->revision;
+    enum way era = is_ahead ? WAY_FROM_DIRECTORY : WAY_FROM_STORE;
 
     if (stored->state != STATE_SOUND || stored->standing != STANDING_KEPT ||
         lock->move != MOVE_NONE || database_is_cut_short(p, stored) ||
         (stored->lacks_checkpoint && best == nullptr))
         return WAY_START; /* other steps deal with it */
     if (h.has_leader)
-        return stored->has_lost_end && has_more && best->leads && !best->reaches_store
+        return stored->has_lost_end && is_ahead && best->leads && !best->reaches_store
                    ? era
                    : WAY_START;
-    if (stored->has_lost_end && !can_upload_end(h.best, stored))
+    if (stored->has_lost_end)
         return era;
     /* Nothing says that such servers are lost, if none of them was named. */
     if (has_own_servers(stored) && (best == nullptr || !best->copy->is_branch_server))
@@ -315,13 +266,14 @@ way_of(const struct recovery_plan *p, const struct found_database *stored)
     if (best == nullptr && stored->name[0] == '\0' &&
         lead_built_in_directory(p) != nullptr)
         return WAY_START;
-    if (!lock_admits(stored, best, h) || revision_to_pass(p, stored) > 0)
+    if (revision_to_pass(p, stored) > 0 || (has_more && !database_contains(h.best, best)))
         return era;
-    /* Whoever leads would go on without the writes of the best directory. */
-    if (has_more && !database_contains(h.best, best) &&
-        (lock->n_members > 0 || needs_last_leader(lock) || !best->copy->has_seat))
-        return era;
-    return lacks_majority(lock, h) ? WAY_ALONE : WAY_START;
+    if (lock->n_members > 0)
+        return way_of_members(lock, h, era);
+    /* A branch or a tenant is free to wake at any moment, so its released lock stays as it is. */
+    if (!needs_last_leader(lock) || (lock->released && stored->name[0] != '\0'))
+        return WAY_START;
+    return h.best == nullptr || has_damaged_tail(h.best, stored) ? era : WAY_START;
 }
 
 /* --- the steps ---------------------------------------------------------------------- */
@@ -361,6 +313,8 @@ begin_from_store(struct recovery_plan *p, struct found_database *d, bool is_chec
         d->lock.n_members == 0 && (d->lock.rule == RULE_LOCAL || holder != nullptr);
     struct plan_step *s;
 
+    if (d->archived_index != 0 && d->later_revision > above)
+        above = d->later_revision;
     give_up_obsolete(p->inventory, d, true);
     stop_abandoned(p);
     EACH_COPY (c, p->inventory)
@@ -374,6 +328,13 @@ begin_from_store(struct recovery_plan *p, struct found_database *d, bool is_chec
     step_continues_from(p, s, d,
                         d->has_lost_end ? "that the log has lost"
                                         : "that only the lost servers had");
+    if (d->archived_index != 0) {
+        s->text = inventory_text(p->inventory,
+                                 "%s If the bucket has an older version of the lost "
+                                 "archive, put that back instead.",
+                                 s->text);
+        step_loses(s, nullptr, "time travel to before the loss");
+    }
     d->has_lost_end = false;
 }
 
@@ -427,16 +388,13 @@ allow_start(struct recovery_plan *p, const struct found_database *d, struct heir
         return;
     /* A repair may have named only new servers. */
     if (lock->n_members > 0 && best != nullptr &&
-        (h.intact < lock->n_members || (lock_is_repaired(lock) && !sees_holder(p, d))))
+        (h.intact < lock->n_members || lock_is_repaired(lock)))
         step_continues_from(p, &start->losses, best, "that only the other members have");
     if (!needs_last_leader(lock))
         return;
     if (lock->released ? !database_contains(best, d)
                        : h.best == nullptr || !h.best->has_state)
         step_loses_after(p, &start->losses, d, "that the last leader had not uploaded");
-    /* One that was deposed before it had uploaded its writes does not start again by itself. */
-    if (lock->released && d->name[0] == '\0' && best != nullptr)
-        step_stop(p, best->copy);
 }
 
 bool

@@ -61,9 +61,6 @@ bool database_beats(const struct found_database *d, const struct found_database 
 /* The copy of this database that contains all others that count; NULL at a fork. */
 const struct found_database *standing_best(const struct inventory *i,
                                            const struct found_database *d);
-/* A single server has had a higher term than the repair of a store that was set back could give. */
-bool database_has_passed_repair(const struct found_database *d,
-                                const struct lock_object *lock);
 /* The best one in the primary's directories, or NULL. */
 const struct found_database *best_directory(const struct recovery_plan *p,
                                             const char *name);
@@ -80,7 +77,7 @@ void give_up_obsolete(const struct inventory *i, const struct found_database *st
 bool standby_has_best_directory(const struct recovery_plan *p);
 /* False if that store has a tenant, or writes, that the directories lack. */
 bool directories_contain(const struct recovery_plan *p, const struct found_copy *store);
-/* A lost archive breaks its log, and no directory has even the part before that. */
+/* A lost archive breaks its log, and no era can begin from a directory or from the part before it. */
 bool database_is_cut_short(const struct recovery_plan *p,
                            const struct found_database *stored);
 

@@ -13,8 +13,6 @@
 #include "log/replication/replication.h"
 #include "recover/recover_int.h"
 
-#define HISTORY_LOSS "time travel to before the loss"
-
 /* A repair of the catalog also lets the servers open the tenants that were set back with it. */
 static bool
 stays_as_it_is(const struct found_database *stored, const struct found_database *held)
@@ -183,7 +181,7 @@ static void
 name_reseed_losses(struct recovery_plan *p, struct plan_step *s, bool is_in_place)
 {
     const struct found_copy *own = best_directory(p, "")->copy;
-    bool accepts = moves_a_directory(p), has_branch = false;
+    bool accepts = moves_a_directory(p), has_branch = false, replaces = false;
 
     EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c) {
@@ -195,15 +193,19 @@ name_reseed_losses(struct recovery_plan *p, struct plan_step *s, bool is_in_plac
                           d->name[0] != '\0' ? d->name
                           : c->is_fleet      ? FLEET_CATALOG
                                              : OWN_DATABASE);
+            replaces |= best != NULL && d->state == STATE_SOUND;
             if (is_first_of_its_name(p, d))
                 accepts |= name_reseed_loss(p, s, d->name, is_in_place);
             has_branch |= c == own && d->name[0] != '\0' && !database_is_tenant(d);
         }
     if (accepts)
         step_word(p, s, "--accept-loss");
-    step_loses(s, NULL, HISTORY_LOSS);
-    if (has_branch)
-        step_loses(s, NULL, "merging and resetting the branches that it fills");
+    step_loses(s, NULL,
+               inventory_text(p->inventory, "time travel to before the loss%s%s",
+                              has_branch ? ", and merging and resetting branches" : "",
+                              replaces ? ", wherever the disks' logs cannot continue the "
+                                         "store's"
+                                       : ""));
 }
 
 /* A directory may be from before a change of roles, or a standby's copy may have got into its store. */
@@ -380,14 +382,22 @@ must_keep_store(const struct recovery_plan *p)
     return !directories_contain(p, p->primary);
 }
 
-/* A new store leaves the history in the old one.  But a branch or a tenant is not worth a new URL. */
+/*
+ * If a disk cannot continue the store's log, a new store leaves the history in the old one.  But a
+ * branch or a tenant is not worth a new URL.
+ */
 void
 refill_from_directories(struct recovery_plan *p)
 {
-    const struct found_database *own = own_database(p->primary);
+    const struct found_database *own = own_database(p->primary),
+                                *best = best_directory(p, "");
+    bool is_continued =
+        database_contains(best, own) && own->state == STATE_SOUND && !p->is_set_back &&
+        own->archived_index == 0 && !own->has_lost_names && own->lock.move == MOVE_NONE &&
+        best->oldest_index <= own->summary.last_index + !own->summary.last_index;
 
     refill_by_reseed(p, own != NULL && own->standing == STANDING_KEPT &&
-                            (!own->is_replaced || must_keep_store(p)));
+                            (!own->is_replaced || is_continued || must_keep_store(p)));
 }
 
 /* --- from a backup ------------------------------------------------------------------ */
@@ -609,22 +619,16 @@ branch_missing_in(const struct found_copy *store, const struct found_copy *direc
     return NULL;
 }
 
-/*
- * A repair names the copy's last leader as the one whose directory may continue the log.  In a
- * stopped cluster another server may lead first, and then that directory's later writes are lost.
- */
+/* True if a copy from the standby puts back all that the store had. */
 static bool
-can_continue(const struct found_copy *directory, const struct found_copy *standby)
+has_all_objects(const struct found_copy *standby, const struct found_copy *directory)
 {
-    bool any_may_lead = directory->n_servers > 0 && !directory->is_running;
-
     EACH_DATABASE (d, directory) {
         const struct found_database *copied = copy_find(standby, d->name);
 
         if (database_counts(d) && copied != NULL &&
             (copied->summary.last_index < d->stored_index ||
-             copied->summary.term < d->summary.last_term ||
-             (any_may_lead && !database_contains(copied, d))))
+             copied->summary.term < d->summary.last_term))
             return false;
     }
     return branch_missing_in(standby, directory) == NULL;
@@ -714,7 +718,7 @@ replace_store(struct recovery_plan *p, const struct found_copy *keep)
         plan_note_unseen(p, "the primary's servers and their data directories");
     if (has_standby && is_empty && !old->has_reseed_mark && !hides_cluster &&
         database_contains(directory, copied) &&
-        can_continue(directory->copy, p->standby) && !changes_role(p)) {
+        has_all_objects(p->standby, directory->copy) && !changes_role(p)) {
         struct plan_step *s = refill_repair(p, p->primary, p->standby, false,
                                             "Copy the objects back from the standby. The "
                                             "servers add what else they have.");
@@ -897,11 +901,9 @@ remedy_of(struct recovery_plan *p, const struct found_database *stored)
     if (stored->has_lost_end && copied != NULL && !lacks_restore(stored, best) &&
         inventory_check_store(p->inventory, p->primary, p->standby)->repairs > 0)
         return END_FROM_STANDBY;
-    /* A leader rebuilds an archive by itself, and so does a single server with the whole log. */
-    if (stored->has_archived_slots &&
-        !(database_contains(best, stored) && stored->lock.move == MOVE_NONE &&
-          best->summary.last_index >= stored->stored_index &&
-          (best->leads || best->follows || best->copy->peer_address[0] == '\0')))
+    /* A leader rebuilds an archive by itself. */
+    if (stored->has_archived_slots && (best == NULL || !(best->leads || best->follows) ||
+                                       best->summary.last_index < stored->stored_index))
         return ARCHIVE_FROM_SLOTS;
     if (database_is_cut_short(p, stored))
         return NO_REMEDY;

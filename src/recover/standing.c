@@ -386,50 +386,43 @@ has_more_than(const struct found_copy *c, const struct found_copy *store)
     return false;
 }
 
-bool
-database_has_passed_repair(const struct found_database *d, const struct lock_object *lock)
-{
-    return d->copy->peer_address[0] == '\0' && lock_is_repaired(lock) &&
-           d->asked_term > lock->term + 1;
-}
-
 /*
- * True if the store has everything that can be read from this directory, and its server could not
- * join the store.  For example, a disk remembers the lock's counter 900, but a re-seed from another
- * disk has begun anew with 700.  That server would take the new store for one that was set back.
+ * True if the store has everything that can be read from this directory, and the directory is flawed
+ * or has been left behind.  For example, a disk remembers the lock's counter 900, but a re-seed from
+ * another disk has begun anew with 700.  Nothing is lost if its server starts empty.
  */
 static bool
 is_obsolete(const struct found_database *d, const struct found_database *stored,
             bool begins_era)
 {
     const struct found_copy *c = d->copy;
-    bool is_single = c->peer_address[0] == '\0',
-         is_repaired = lock_is_repaired(&stored->lock),
-         uses_store =
-             c->moved_from[0] == '\0' && strcmp(c->address, stored->copy->address) == 0;
+    bool uses_store =
+             c->moved_from[0] == '\0' && strcmp(c->address, stored->copy->address) == 0,
+         remembers_more = d->lock_counter > stored->lock_counter ||
+                          (!uses_store && d->manifest_counter > stored->manifest_counter),
+         awaits_peers = c->is_running && c->peer_address[0] != '\0' && !begins_era;
     uint32_t causes;
 
-    if (d->leads || d->follows || (d->lineage != 0 && d->lineage != stored->lineage))
+    if (d->leads || d->follows || (d->lineage != 0 && d->lineage != stored->lineage) ||
+        (d->has_state && !database_contains(stored, d)))
         return false;
+    if (remembers_more && lock_is_repaired(&stored->lock))
+        return true;
     if (!d->has_state)
         return d->is_diverged || (begins_era && d->lineage != 0) ||
-               (d->is_damaged && (d->lineage == 0 || d->failure != NULL)) ||
-               (is_repaired && d->lock_counter > stored->lock_counter);
-    if (!database_contains(stored, d))
-        return false;
-    causes = databases_compare(stored, d).causes;
-    if (d->lacks_engine && (is_single || !c->is_running) &&
-        d->oldest_index > stored->checkpoint_index + 1)
-        return true;
+               (d->is_damaged && (d->lineage == 0 || d->failure != NULL));
     /* Damage may hide an era that members begin among themselves. */
-    if ((d->is_damaged || d->stored_index > d->summary.last_index) &&
-        (begins_era || (causes & ERAS_WITH_LOSS & ~(is_single ? 0 : ERA_BIT(ERA_ALONE)))))
-        return is_single || !c->is_running || begins_era;
-    if (uses_store ? !is_repaired : (causes & ERAS_OF_NEW_STORE) == 0 || c->is_running)
-        return begins_era && d->failure != NULL;
-    return d->lock_counter > stored->lock_counter ||
-           (!uses_store && d->manifest_counter > stored->manifest_counter) ||
-           database_has_passed_repair(d, &stored->lock);
+    causes = databases_compare(stored, d).causes & ERAS_WITH_LOSS &
+             ~(c->peer_address[0] != '\0' ? ERA_BIT(ERA_ALONE) : 0);
+    if (awaits_peers)
+        return false;
+    if (d->lacks_engine && d->oldest_index > stored->checkpoint_index + 1)
+        return true;
+    if (d->is_damaged || d->stored_index > d->summary.last_index)
+        return begins_era || causes != 0;
+    return (begins_era && d->failure != NULL) ||
+           (remembers_more && !uses_store && !c->is_running &&
+            (causes & ERAS_OF_NEW_STORE) != 0);
 }
 
 void
@@ -634,5 +627,7 @@ bool
 database_is_cut_short(const struct recovery_plan *p, const struct found_database *stored)
 {
     return stored->archived_index != 0 &&
-           !database_contains(best_directory(p, stored->name), stored);
+           !database_contains(best_directory(p, stored->name), stored) &&
+           (stored->summary.last_index == 0 || stored->lock.move != MOVE_NONE ||
+            !database_contains(stored, standing_best(p->inventory, stored)));
 }

@@ -282,7 +282,6 @@ read_roots(struct inventory *i, struct roots *r, struct found_database *d,
     d->has_cluster = r->has_cluster;
     d->lock_counter = d->lock.counter;
     d->manifest_counter = r->has_manifest ? r->manifest.counter : 0;
-    d->manifest_term = r->has_manifest ? r->manifest.term : 0;
     d->is_mixed = r->lost == NULL && d->lock.term < r->manifest.term;
     d->state = r->is_claimed && !r->has_cluster  ? STATE_UNFINISHED
                : r->lost == NULL && !d->is_mixed ? STATE_SOUND
@@ -386,19 +385,7 @@ compare_entries(const struct inventory *i, struct objectlog *log,
     if (check.n == 0)
         return;
     objectlog_begin_at(log, &m->newest.place);
-    if (objectlog_read(log, check_entry, &check, &tail, &(struct error){0}) != T4_OK)
-        return;
-    for (size_t k = 0; k < check.n; k++) {
-        struct found_database *d = check.directory[k];
-        uint64_t others_term =
-            d->incarnation == tail.foreign_writer ? tail.earlier_term : tail.foreign_term;
-
-        /* Members fence the log for each other. */
-        if (d->copy->peer_address[0] == '\0' &&
-            strcmp(d->copy->address, stored->copy->address) == 0)
-            d->is_fenced_off = tail.foreign_fence && others_term > d->summary.last_term &&
-                               d->summary.committed > tail.last_index;
-    }
+    objectlog_read(log, check_entry, &check, &tail, &(struct error){0});
 }
 
 static void
@@ -408,22 +395,22 @@ take_end(struct objectlog *log, const struct recovery *r, struct found_database 
     struct chain_floor place;
 
     objectlog_place(log, &place);
-    d->summary =
-        r->index == m->newest.index
-            ? copy_of_checkpoint(m)
-            : (struct copy_summary){.last_index = r->index,
-                                    .committed = r->index,
-                                    .last_term = r->eras.term,
-                                    .term = r->eras.term,
-                                    .sample = {r->index, r->revision, r->time_ms},
-                                    .generation = r->generation,
-                                    .slot = place.next_slot};
+    d->summary = r->last.index == m->newest.index
+                     ? copy_of_checkpoint(m)
+                     : (struct copy_summary){
+                           .last_index = r->last.index,
+                           .committed = r->last.index,
+                           .last_term = r->last.eras.term,
+                           .term = r->last.eras.term,
+                           .sample = {r->last.index, r->last.revision, r->last.time_ms},
+                           .generation = r->last.generation,
+                           .slot = place.next_slot};
     d->summary.eras = NULL;
-    if (r->eras.n > 0)
-        eras_encode(&d->eras, &r->eras);
+    if (r->last.eras.n > 0)
+        eras_encode(&d->eras, &r->last.eras);
     d->checkpoint_index = m->n_checkpoints > 0 ? m->newest.index : 0;
-    d->revision = r->revision;
-    d->time_ms = r->time_ms;
+    d->revision = r->last.revision;
+    d->time_ms = r->last.time_ms;
     d->has_state = true;
 }
 
@@ -431,15 +418,10 @@ static void
 judge_end(const struct chain_end *end, bool is_broken, struct found_database *d)
 {
     uint64_t index = d->summary.last_index;
-    /* Each term in the manifest has a fence and perhaps a barrier.  Any other slot has an entry. */
-    uint64_t fences = d->manifest_term > end->intact.term
-                          ? 2 * (d->manifest_term - end->intact.term)
-                          : 0;
     /* A leader that dies leaves a gap among the segments that were on their way. */
     bool has_gap = end->known_index > index &&
                    (end->has_proven_gap || end->last - end->first >= WINDOW_MAX);
 
-    d->damaged_entries = end->n_damaged > fences ? end->n_damaged - fences : 0;
     d->stored_index = has_gap || is_broken ? end->known_index : index;
     if (is_broken && end->intact.last_index > d->stored_index) /* an archive has them */
         d->stored_index = end->intact.last_index;
@@ -548,7 +530,7 @@ read_log(const struct inventory *i, struct object_store *store, struct found_dat
                     ? d->summary.last_index
                     : end.valid_index;
         if (status == T4_E_CORRUPT &&
-            r->index < objectlog_manifest(log)->floor.last_index &&
+            r->last.index < objectlog_manifest(log)->floor.last_index &&
             objectlog_failed_slot(log) == 0)
             d->archived_index = objectlog_manifest(log)->floor.last_index;
         judge_end(&end, status != T4_OK, d);

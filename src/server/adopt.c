@@ -171,10 +171,10 @@ log_loss(const char *message, const char *branch, const struct recovery *r)
 {
     char revision[24], time[WHEN_BYTES];
 
-    snprintf(revision, sizeof revision, "%" PRId64, r->revision);
+    snprintf(revision, sizeof revision, "%" PRId64, r->last.revision);
     LOG_WARN(message, "revision", revision, "written",
-             r->index > 0 ? when_format(r->time_ms, time) : "never", "last_leader",
-             r->lock.address, "branch", branch, NULL);
+             r->last.index > 0 ? when_format(r->last.time_ms, time) : "never",
+             "last_leader", r->lock.address, "branch", branch, NULL);
 }
 
 /* --- the branches ------------------------------------------------------------------- */

@@ -96,7 +96,7 @@ last_intact_entry(const struct sites *s)
         objectlog_close(log);
     }
     objectlog_close(handle);
-    return end.index;
+    return end.last.index;
 }
 
 static t4_status

@@ -94,7 +94,7 @@ jump(struct work *w, struct objectlog *log, int64_t above)
             "it was not closed cleanly, so a disk may have its newest writes");
     if ((status = recovery_find_end(log, &end, &w->error)) != T4_OK)
         return status;
-    if (end.index < lock->released_index)
+    if (end.last.index < lock->released_index)
         return error_set(&w->error, T4_E_CORRUPT, "the end of its log is missing");
     objectlog_want_format(log, DATA_FORMAT_ORIGINS);
     status = stored_reserve_revision((struct jump){JUMP_REUSED_NAME, .above = above,
@@ -105,11 +105,12 @@ jump(struct work *w, struct objectlog *log, int64_t above)
     if (status == T4_OK)
         status = recovery_find_end(log, &end, &w->error);
     if (status == T4_OK)
-        status = recovery_append_reset(log, ERA_UNDROP,
-                                       (struct jump){JUMP_LOST_TAIL, .above = above},
-                                       &end, &w->error);
+        status = begin_era(
+            log,
+            &(struct era_start){ERA_UNDROP, .jump = {JUMP_LOST_TAIL, .above = above}},
+            &end.last, nullptr, &w->error);
     if (status == T4_OK)
-        status = objectlog_release(log, end.index + 1, end.new_revision, &w->error);
+        status = objectlog_release(log, end.last.index, end.last.revision, &w->error);
     w->has_lost_race = status == T4_E_PRECONDITION;
     return status;
 }

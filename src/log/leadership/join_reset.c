@@ -24,29 +24,6 @@ join_report_jump(const char *why, const struct entry *reset)
     LOG_WARN(why, "newest_kept", from, "revision", to, NULL);
 }
 
-void
-join_encode_reset(uint64_t now_ms, struct entry *e, int64_t revision, struct new_era *era,
-                  struct buffer *out)
-{
-    struct mutation m = {.space = SPACE_SYSTEM, .key = slice_str(COMPACTED_KEY)};
-    struct buffer value = {0};
-
-    CHECK(jump_lies_between(e->reset.base_revision, revision));
-    e->kind = ENTRY_RESET;
-    e->index = e->reset.base_index + 1;
-    e->revision = e->compact_revision =
-        era != NULL ? jump_into_era(revision, era) : revision;
-    e->time_ms = now_ms > e->time_ms ? now_ms : e->time_ms;
-    e->mutations = era != NULL ? 2 : 1;
-    buffer_append_varint(&value, (uint64_t)e->revision);
-    m.value = buffer_slice(&value);
-    entry_encode_head(out, e);
-    if (era != NULL)
-        eras_add_to_entry(out, eras_begin_with(era, e));
-    entry_add(out, &m);
-    buffer_free(&value);
-}
-
 static const char *
 why_reset(const struct join *j)
 {
@@ -103,8 +80,8 @@ join_append_reset(struct join *j, uint64_t tail_end, struct error *error)
     era.after_term = last.term;
     era.in_doubt = l->local_end > tail_end ? l->local_end - tail_end : 0;
     l->options.env->random(l->options.env->state, era.id, sizeof era.id);
-    join_encode_reset(l->options.now_ms(l->options.arg), &e, jump_revision(jump),
-                      eras_are_kept(&eras, l->ids.data_format) ? &era : NULL, &entry);
+    era_encode_reset(l->options.now_ms(l->options.arg), &e, jump_revision(jump),
+                     eras_are_kept(&eras, l->ids.data_format) ? &era : NULL, &entry);
     /*
      * In a member's log alone, the entry would make that log the best one after a crash. The
      * others would then give up their tails without a word.

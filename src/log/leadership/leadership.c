@@ -450,6 +450,15 @@ leadership_tick(struct leadership *l)
 /* --- stopping ----------------------------------------------------------------------------------- */
 
 void
+leadership_await_end(struct leadership *l)
+{
+    if (l->started && leadership_wait(l, 0, nullptr) == LEADERSHIP_ENDED) {
+        thread_join(&l->thread);
+        l->started = false;
+    }
+}
+
+void
 leadership_stop(struct leadership *l, uint64_t timeout_ns)
 {
     uint64_t until = env_now_ns(l->options.env) + timeout_ns, now;

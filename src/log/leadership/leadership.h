@@ -293,6 +293,8 @@ void leadership_tick(struct leadership *l);
  * timeout_ns. Stop the log's sync thread first.
  */
 void leadership_stop(struct leadership *l, uint64_t timeout_ns);
+/* If it has failed, waits for the thread.  leadership_stop() then leaves the store usable. */
+void leadership_await_end(struct leadership *l);
 /* With --start-without-store, that keeps the lock unless this comes first.  Any thread. */
 void leadership_release_at_stop(struct leadership *l);
 /* True while the store refuses a write for lack of space; never for the built-in one. */

@@ -19,7 +19,6 @@
 #include "base/log.h"
 #include "format/entry.h"
 #include "log/leadership/leadership_int.h"
-#include "plugin/object/clock.h"
 
 #define CLAIM_SECONDS 75u /* a leader with members reads the lock once a minute */
 
@@ -28,20 +27,9 @@ note_entry(void *arg, uint64_t index, struct t4_slice bytes,
            const struct segment *segment, struct error *error)
 {
     struct recovery *r = arg;
-    struct byte_reader reader = reader_of(bytes);
-    struct entry e;
 
-    if (!entry_decode_head(&reader, &e))
-        return error_set(error, T4_E_CORRUPT, "an entry in the store cannot be decoded");
-    r->index = index;
     r->writer = segment->writer;
-    r->revision = e.revision;
-    r->time_ms = e.time_ms;
-    if (e.kind == ENTRY_RESET && e.reset.generation > r->generation)
-        r->generation = e.reset.generation;
-    eras_of_entry(&reader, &r->eras);
-    r->eras.term = e.term;
-    return T4_OK;
+    return last_entry_advance(&r->last, index, bytes, error);
 }
 
 t4_status
@@ -50,14 +38,14 @@ recovery_find_end(struct objectlog *chain, struct recovery *r, struct error *err
     const struct manifest_object *m = objectlog_manifest(chain);
     struct objectlog_tail tail;
 
-    r->generation = m->generation;
-    r->revision = 1;
-    r->eras = m->eras;
-    eras_cut(&r->eras, m->n_checkpoints > 0 ? m->newest.index : 0);
+    r->last.generation = m->generation;
+    r->last.revision = 1;
+    r->last.eras = m->eras;
+    eras_cut(&r->last.eras, m->n_checkpoints > 0 ? m->newest.index : 0);
     if (m->n_checkpoints > 0) {
-        r->index = m->newest.index;
-        r->revision = m->newest.revision;
-        r->time_ms = m->newest.time_ms;
+        r->last.index = m->newest.index;
+        r->last.revision = m->newest.revision;
+        r->last.time_ms = m->newest.time_ms;
         objectlog_begin_at(chain, &m->newest.place);
     }
     return objectlog_read(chain, note_entry, r, &tail, error);
@@ -91,49 +79,6 @@ may_have_had_votes(const struct lock_object *l)
 {
     return lock_has_votes(l) || lock_has_former_voters(l) ||
            (l->n_members == 0 && l->data_format >= DATA_FORMAT_VOTES);
-}
-
-t4_status
-recovery_append_reset(struct objectlog *chain, enum era_cause cause, struct jump jump,
-                      struct recovery *r, struct error *error)
-{
-    struct entry e = {.term = objectlog_lock(chain)->term,
-                      .time_ms = r->time_ms,
-                      .origin = origin_of_task(cause == ERA_PROMOTION ? PROMOTION_TASK
-                                               : cause == ERA_UNDROP  ? "undrop"
-                                                                      : "recover"),
-                      .reset = {r->generation + 1, r->index, r->revision}};
-    struct new_era era = {&r->eras, cause, .after_term = r->eras.term,
-                          .slot = objectlog_manifest(chain)->floor.next_slot};
-    struct env *env = objectlog_options(chain)->env;
-    struct buffer entry = {0}, raw = {0};
-    t4_status status;
-
-    jump.known = r->revision;
-    env->random(env->state, era.id, sizeof era.id);
-    join_encode_reset(
-        object_checked_time_ms(objectlog_options(chain)->store), &e, jump_revision(jump),
-        eras_are_kept(&r->eras, objectlog_lock(chain)->data_format) ? &era : NULL,
-        &entry);
-    segment_entry_append(&raw, buffer_slice(&entry));
-    status =
-        objectlog_append(chain, e.index, e.index, r->index, buffer_slice(&raw), error);
-    r->new_revision = e.revision;
-    buffer_free(&entry);
-    buffer_free(&raw);
-    return status;
-}
-
-t4_status
-recovery_publish_eras(struct objectlog *chain, const struct recovery *r,
-                      struct error *error)
-{
-    struct manifest_object next = *objectlog_manifest(chain);
-
-    if (eras_tag(&r->eras) == eras_tag(&next.eras))
-        return T4_OK;
-    next.eras = r->eras;
-    return objectlog_write_manifest(chain, objectlog_lock(chain)->term, &next, error);
 }
 
 /* Lets the chain end before any damaged slots at its end. */
@@ -176,7 +121,7 @@ recovery_give_up_damage(struct objectlog *chain, struct recovery *r, struct erro
     t4_status status = read_to_first_damage(chain, &end, r, error);
     char revision[24];
 
-    snprintf(revision, sizeof revision, "%" PRId64, r->revision);
+    snprintf(revision, sizeof revision, "%" PRId64, r->last.revision);
     if (status == T4_OK && end.n_damaged > 0)
         LOG_WARN("giving up the damaged end of a log", "store",
                  object_url(objectlog_options(chain)->store), "newest_kept", revision,
@@ -188,9 +133,10 @@ recovery_give_up_damage(struct objectlog *chain, struct recovery *r, struct erro
 static bool
 has_hole(const struct chain_end *end, const struct recovery *r)
 {
-    return end->known_index > r->index || r->lock.released_revision > r->revision ||
-           (r->lock.released_revision == r->revision &&
-            r->lock.released_index > r->index);
+    return end->known_index > r->last.index ||
+           r->lock.released_revision > r->last.revision ||
+           (r->lock.released_revision == r->last.revision &&
+            r->lock.released_index > r->last.index);
 }
 
 static t4_status
@@ -207,7 +153,9 @@ accept_loss(const struct recovery_options *o, struct objectlog *chain,
             : T4_OK;
     /* A lock that was set back is behind the segments that we give up. */
     uint64_t term = end->highest_term + 1;
+    struct last_entry last;
 
+    objectlog_want_format(chain, o->data_format);
     jump.had_voters = may_have_had_votes(&r->lock);
     jump.above =
         jump.known > r->lock.released_revision ? jump.known : r->lock.released_revision;
@@ -221,13 +169,15 @@ accept_loss(const struct recovery_options *o, struct objectlog *chain,
         status = objectlog_take_from_members(chain, &term, error);
     if (status == T4_OK) /* a late upload may have arrived before the fence */
         status = recovery_find_end(chain, r, error);
-    if (status == T4_OK)
-        status = recovery_append_reset(chain, ERA_RECOVERY, jump, r, error);
-    if (status == T4_OK)
-        status = recovery_publish_eras(chain, r, error);
-    return status == T4_OK
-               ? objectlog_release(chain, r->index + 1, r->new_revision, error)
-               : status;
+    if (status != T4_OK)
+        return status;
+    last = r->last;
+    status =
+        begin_era(chain, &(struct era_start){ERA_RECOVERY, jump, o->tail, .arg = o->arg},
+                  &last, &r->last.revision, error);
+    r->new_revision = last.revision;
+    return status == T4_OK ? objectlog_release(chain, last.index, last.revision, error)
+                           : status;
 }
 
 static t4_status
@@ -261,6 +211,23 @@ open_chain(struct env *env, struct object_store *store, uint64_t timeout_ns,
 }
 
 t4_status
+recovery_await_silence(const struct recovery_options *o, struct error *error)
+{
+    struct objectlog *chain;
+    t4_status status = T4_OK;
+
+    /* No server can lead a store that does not open. */
+    if (o->wait_second == nullptr ||
+        open_chain(o->env, o->store, o->timeout_ns, &chain, &(enum objectlog_found){},
+                   &(struct error){}) != T4_OK)
+        return T4_OK;
+    if (objectlog_lock(chain)->counter > 0 && !objectlog_lock(chain)->released)
+        status = check_is_dead(o, chain, error);
+    objectlog_close(chain);
+    return status;
+}
+
+t4_status
 recovery_fence(struct env *env, struct object_store *store, uint64_t timeout_ns,
                uint64_t *term, struct error *error)
 {
@@ -282,6 +249,7 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
 {
     struct chain_end end = {0};
     enum objectlog_found found;
+    bool has_slots = false;
     struct objectlog *chain;
     t4_status status = open_chain(o->env, o->store, o->timeout_ns, &chain, &found, error);
 
@@ -299,6 +267,12 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
         status = o->is_alone || (o->gives_up_lost_end && o->accept_loss)
                      ? read_to_first_damage(chain, &end, out, error)
                      : read_to_intact_end(chain, UINT64_MAX, &end, out, error);
+        out->meets_lost_archive =
+            status == T4_E_CORRUPT && objectlog_failed_slot(chain) == 0 &&
+            out->last.index < objectlog_manifest(chain)->floor.last_index &&
+            objectlog_find_archived_slots(chain, &has_slots, &(struct error){}) ==
+                T4_OK &&
+            !has_slots;
         /* The segments that a leader has on their way look like a hole too. */
         out->is_needed |= end.n_damaged > 0 ||
                           (o->accept_loss && (o->above > 0 || has_hole(&end, out)));
@@ -308,11 +282,13 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
         status = end_votes(o, chain, error);
     if (status == T4_OK && out->is_needed && !o->is_alone &&
         !(o->gives_up_lost_end && o->accept_loss) && !chain_end_is_lost(&end) &&
-        out->revision < out->lock.released_revision)
+        out->last.revision < out->lock.released_revision)
         status = error_set(error, T4_E_CORRUPT,
                            "the store %s has lost a part of the log; restore the missing "
                            "objects below wal/ first",
                            object_url(o->store));
+    if (status == T4_OK && o->tail != nullptr) /* while the store is still unchanged */
+        status = o->tail(o->arg, &out->last, nullptr, nullptr, error);
     if (status == T4_OK && out->is_needed && o->accept_loss)
         status = accept_loss(o, chain, &end, out, error);
     else if (status == T4_OK && o->accept_loss && o->checks_any_holder &&

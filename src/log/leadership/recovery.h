@@ -6,10 +6,7 @@
 #ifndef LEADERSHIP_RECOVERY_H
 #define LEADERSHIP_RECOVERY_H
 
-#include "base/env/env.h"
-#include "format/jump.h"
-#include "format/objects.h"
-#include "plugin/object/object.h"
+#include "log/leadership/era.h"
 
 struct recovery_options {
     struct env *env;
@@ -20,6 +17,10 @@ struct recovery_options {
     /* With accept_loss: a damaged or missing one, whatever the lock says. */
     bool gives_up_lost_end;
     int64_t above; /* with accept_loss: jump above it, even if nothing seems lost */
+    /* With accept_loss: a disk's entries that continue the log.  The first call has no `take`. */
+    era_tail_fn *tail;
+    void *arg;
+    uint32_t data_format;   /* that those entries need */
     bool checks_any_holder; /* wait for a sign of life even if nothing can be lost */
     /* Sleeps a second while we wait for a sign of life. NULL: do not wait. */
     void (*wait_second)(unsigned seconds_left);
@@ -28,16 +29,18 @@ struct recovery_options {
 struct recovery {
     struct lock_object lock; /* as found */
     bool is_needed;          /* it has members, or an earlier run was interrupted */
-    uint64_t index, generation, time_ms, writer; /* of the store's newest entry */
-    int64_t revision;
-    int64_t new_revision; /* with accept_loss */
-    struct era_list
-        eras; /* as of that entry; their term is 0 if only a checkpoint has it */
+    bool meets_lost_archive; /* after `last`, and nothing can rebuild it */
+    struct last_entry last;  /* of the store */
+    uint64_t writer;         /* of that entry's segment */
+    int64_t new_revision;    /* with accept_loss */
 };
 
 /* BUSY: the cluster is running. CORRUPT: the store itself has lost entries. */
 [[nodiscard]] t4_status recovery_run(const struct recovery_options *o,
                                      struct recovery *out, struct error *error);
+/* BUSY if the holder of the lock gives a sign of life within 75 seconds. */
+[[nodiscard]] t4_status recovery_await_silence(const struct recovery_options *o,
+                                               struct error *error);
 /* Only takes the lock with at least *term, and stops every writer.  *term is then the new one. */
 [[nodiscard]] t4_status recovery_fence(struct env *env, struct object_store *store,
                                        uint64_t timeout_ns, uint64_t *term,
@@ -45,22 +48,11 @@ struct recovery {
 /* True if recovery_run() has taken this lock, and has not released it. */
 bool recovery_is_unfinished(const struct lock_object *lock);
 
-#define PROMOTION_TASK "standby promote" /* the origin of a promotion's reset entry */
-
-struct objectlog;
 /* Reads the chain, and describes its newest entry in *r, which starts as zeros. */
 t4_status recovery_find_end(struct objectlog *chain, struct recovery *r,
                             struct error *error);
 /* The same up to a damaged slot.  The handle's next fence gives up the rest of the log. */
 [[nodiscard]] t4_status recovery_give_up_damage(struct objectlog *chain,
                                                 struct recovery *r, struct error *error);
-/* Then the lock's holder jumps the revisions, from that entry on.  Sets new_revision and eras. */
-[[nodiscard]] t4_status recovery_append_reset(struct objectlog *chain,
-                                              enum era_cause cause, struct jump jump,
-                                              struct recovery *r, struct error *error);
-/* Puts the eras of that entry into the manifest. */
-[[nodiscard]] t4_status recovery_publish_eras(struct objectlog *chain,
-                                              const struct recovery *r,
-                                              struct error *error);
 
 #endif

@@ -154,8 +154,6 @@ swap_manifest(struct objectlog *c, const struct manifest_object *next,
 
 #define BARRIER_AFTER 3u /* put a barrier after this many filled slots */
 #define BARRIER_AHEAD 8u /* put it this many slots ahead */
-#define SKIPPED_TERMS 1000u
-#define VOTERS_TERMS 10000000u /* voters take terms that the lock never learns of */
 
 /* --- the steps ---------------------------------------------------------------------- */
 
@@ -685,7 +683,7 @@ objectlog_put_lock_back(struct objectlog *c, const struct t4_object_info *old,
 {
     struct lock_object l = c->leader;
 
-    l.term += SKIPPED_TERMS;
+    l.term += LOST_LOCK_TERMS;
     l.released = true;
     l.released_index = last_index;
     l.released_revision = last_revision;

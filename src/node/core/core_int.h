@@ -222,6 +222,13 @@ void identity_record_catching_up(struct core *c);
 void identity_warn_of_foreign_data(const struct core *c);
 void identity_close(struct core *c);
 
+/*
+ * succession.c.  The first returns true if this directory has been replaced, and must step aside
+ * instead of refusing.  The second then does that at the next opening, under the directory's lock.
+ */
+bool succession_accept(struct core *c, const struct error *refusal);
+[[nodiscard]] t4_status succession_finish(struct core *c, struct error *error);
+
 /* engine.c */
 /* These take a name in the data directory; the last also NULL, for that directory. */
 bool core_has_file(const struct core *c, const char *name);

@@ -497,6 +497,8 @@ identity_open(struct core *c, struct error *error)
     if (status != T4_OK)
         return error_hint(error, "create the directory or give another --data-dir");
     status = node_directory_lock(c->options.env, c->data_dir, &c->lock_file, error);
+    if (status == T4_OK)
+        status = succession_finish(c, error);
     if (status != T4_OK)
         return status;
     path = env_path(c->data_dir, "identity");

@@ -723,9 +723,14 @@ static void
 on_failed(void *arg, const struct error *error)
 {
     struct lead *l = arg;
+    struct error why = *error;
 
-    if (atomic_load(&l->reports))
-        core_fatal(l->core, error);
+    if (!atomic_load(&l->reports))
+        return;
+    if (succession_accept(l->core, error))
+        error_hint(&why, "start the server again: it sets its data aside, and loads the "
+                         "database from the object store");
+    core_fatal(l->core, &why);
 }
 
 static void
@@ -961,6 +966,13 @@ lead_stop(struct lead *l)
     leadership_stop(l->core->leadership, l->core->options.standby != NULL ? 0 : STOP_NS);
     l->is_started = false;
     stop_checkpoints(l); /* the store thread may just have started them */
+}
+
+void
+lead_stop_refused(struct lead *l)
+{
+    leadership_await_end(l->core->leadership);
+    lead_stop(l);
 }
 
 void

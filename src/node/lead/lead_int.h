@@ -45,6 +45,8 @@ t4_status lead_identify(struct lead *l, struct error *error);
 t4_status lead_start(struct lead *l, const struct recovered *recovered,
                      struct error *error);
 void lead_stop(struct lead *l);
+/* The same after a refused start, but the store stays usable for another opening. */
+void lead_stop_refused(struct lead *l);
 void lead_close(struct lead *l);
 
 /* Returns the checkpointer or NULL. It stays valid until the second call. Any thread. */

@@ -7,9 +7,6 @@
 #include "recover/promotion/promotion.h"
 #include "sites/switchover/pass.h"
 
-/* Above the voters' terms, but below ours: a late copier may bring this fence into our chain. */
-#define FENCE_TERMS (PROMOTION_TERMS / 6)
-
 /* --- promoting ---------------------------------------------------------------------- */
 
 static t4_status

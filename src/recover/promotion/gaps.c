@@ -45,8 +45,8 @@ find_loss(struct objectlog *reader, uint64_t after, struct recovery *end, bool *
     struct segment s;
 
     objectlog_place(reader, &at);
-    *is_lost =
-        lock->released_index > end->index && lock->released_revision >= end->revision;
+    *is_lost = lock->released_index > end->last.index &&
+               lock->released_revision >= end->last.revision;
     for (uint64_t slot = at.next_slot + 1; status == T4_OK && !*is_lost && slot < after;
          slot++) {
         if (slot > at.next_slot + SITE_SLOTS_AHEAD) /* the gap may be billions wide */
@@ -87,7 +87,7 @@ look_for_gap(struct visit *v, struct error *error)
             status = find_loss(reader, e.after, &end, &is_lost, error);
     }
     if (status == T4_OK && is_lost)
-        search->found(search->arg, url_of_log(v->own), end.revision);
+        search->found(search->arg, url_of_log(v->own), end.last.revision);
     objectlog_close(reader);
     /* The promotion itself reports damage, and leaves that database closed. */
     return status == T4_E_CORRUPT || status == T4_E_NOTFOUND ? T4_OK : status;

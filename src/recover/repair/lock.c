@@ -583,7 +583,7 @@ give_up_members(struct repair *r, struct error *error)
         repair_tell(r, REPAIR_CHANGE,
                     LOCK_KEY ": released; any writes after revision %" PRId64
                              " are given up, and revisions continue at %" PRId64,
-                    done.revision, done.new_revision);
+                    done.last.revision, done.new_revision);
     return status;
 }
 

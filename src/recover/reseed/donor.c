@@ -556,7 +556,7 @@ carry_out(struct subject *s, T4__V1__ReseedResponse *r, struct buffer *out,
     if (step == STEP(REGISTER))
         return target_register(s, BRANCH_READY, error);
     if (step == STEP(SEED) && s->identity.lineage != 0)
-        return seed_write(s, &r->revision, error);
+        return seed_write(s, r, error);
     if (step == STEP(BURY) && s->ancestry.n > 0 && !s->request->keeps_leading)
         return seed_bury(s, error);
     if (step == STEP(RETIRE_PARENT) && s->ancestry.n > 0)

@@ -165,7 +165,8 @@ struct log_extent {
 struct log_extent extent_of(const struct subject *subject, const struct copy *c);
 
 /* seed.c */
-[[nodiscard]] t4_status seed_write(struct subject *s, int64_t *revision,
+/* Sets r->revision, and r->is_stored if it has continued the log that the target had. */
+[[nodiscard]] t4_status seed_write(struct subject *s, T4__V1__ReseedResponse *r,
                                    struct error *error);
 t4_status seed_bury(struct subject *s, struct error *error);
 t4_status seed_retire_parent(struct subject *s, struct error *error);

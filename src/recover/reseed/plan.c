@@ -42,7 +42,7 @@ struct plan {
     struct copy_summary summary[DONORS_MAX];
     struct database *database;
     const char *own_branch; /* the name of the first one, if that is a branch */
-    size_t n, n_losses, n_saved;
+    size_t n, n_losses, n_saved, n_continued;
     bool has_stale_target; /* it was re-seeded without writes that a donor has */
 };
 
@@ -214,24 +214,6 @@ best_donor(struct plan *p)
 
     return leader != NOBODY && is_usable(p, leader) ? leader
                                                     : choose(&c, NO_CANDIDATE).best;
-}
-
-/* Nothing vouches for a single server's directory: another may have taken over since. */
-static bool
-has_seen_all_members(const struct plan *p)
-{
-    for (size_t i = 0; i < p->options->n_donors; i++) {
-        if (p->own[i]->n_members < 2 || p->own[i]->previous_is_usable)
-            return false;
-        for (size_t k = 0; k < p->own[i]->n_members; k++) {
-            size_t donor = donor_of(p, p->own[i]->members[k]);
-
-            if (donor == NOBODY || !is_usable(p, donor) || p->copy[donor]->is_copied ||
-                p->copy[donor]->is_uncertain)
-                return false;
-        }
-    }
-    return true;
 }
 
 /* Damage may hide a copy's newest eras, so its traces are taken for a part of the chosen history. */
@@ -694,14 +676,9 @@ seed_from(struct plan *p, struct database *d, size_t best, struct error *error)
     int64_t kept = p->copy[best]->revision;
     const char *name = p->options->names[best];
     report *r = NULL;
-    bool jumps, is_hosted_branch = d->id != 0 && d != p->database;
 
     q.keeps_leading = best == find_leader(p);
     q.last_index = p->copy[best]->last_index;
-    /* A host cannot know whether its sleeping branch has since had a server of its own. */
-    jumps = !q.keeps_leading && (is_hosted_branch || p->options->above_revision > 0 ||
-                                 p->options->n_replaces > 0 ||
-                                 known_lack(p, best) != NULL || !has_seen_all_members(p));
     for (size_t i = 0; i < p->options->n_donors; i++) {
         const report *c = p->copy[i];
 
@@ -709,22 +686,23 @@ seed_from(struct plan *p, struct database *d, size_t best, struct error *error)
         q.term = c->seen_term > q.term ? c->seen_term : q.term;
         q.epoch = c->epoch > q.epoch ? c->epoch : q.epoch;
     }
-    q.jump_above = jumps ? highest_revision(p, best) : 0;
+    q.jump_above = q.keeps_leading ? 0 : highest_revision(p, best);
     if (check_no_other_leader(p, d, best, error) != T4_OK ||
         ask(p, best, q, &r, error) != T4_OK)
         return error->status;
     p->is_bad[best] = r->defect[0] != '\0';
     p->n_saved += !p->is_bad[best];
+    p->n_continued += r->is_stored;
     if (p->is_bad[best])
         say(p, "cannot use %s on %s: %s", name_of(d), name, r->defect);
-    else if (jumps || jump_lies_between(kept, r->revision))
+    else if (!q.keeps_leading)
         say(p,
             "saved %s from %s up to revision %" PRId64 "; another disk may have later "
             "writes, so revisions continue at %" PRId64,
             name_of(d), name, kept, r->revision);
     else
         say(p, "saved %s from %s with all its writes", name_of(d), name);
-    if (d->id != 0 && !p->is_bad[best])
+    if (d->id != 0 && !p->is_bad[best] && !r->is_stored)
         say(p, "%s can no longer be merged or reset: only the store had its fork",
             name_of(d));
     forget(&r);
@@ -801,6 +779,8 @@ conclude(const struct plan *p, const report *fenced)
 
     if (p->n_saved == 0)
         say(p, "nothing to re-seed in %s; t4 verify checks its objects", target);
+    else if (p->n_continued == p->n_saved)
+        say(p, "re-seeded %s, which keeps its history", target);
     else
         say(p, "re-seeded %s; earlier checkpoints and compacted history are not in it",
             target);

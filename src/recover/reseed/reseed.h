@@ -10,6 +10,7 @@
 #define RESEED_RESEED_H
 
 #include "fleet/fleet.h"
+#include "log/leadership/recovery.h"
 #include "pb/t4pb/store.pb-c.h"
 #include "plugin/backends/backends.h"
 
@@ -86,6 +87,11 @@ struct reseed_options {
 };
 
 t4_status reseed_run(const struct reseed_options *o, struct error *error);
+
+/* After recovery_run() has set r->meets_lost_archive: begins an era from the part before it. */
+[[nodiscard]] t4_status store_pass_archive(const struct settings *set, const char *tmp,
+                                           const struct recovery_options *o,
+                                           struct recovery *r, struct error *error);
 
 /* Fences a store that was given up, and marks it as moved to the address `to`.  It deletes nothing. */
 [[nodiscard]] t4_status store_retire(struct env *env, struct object_store *store,

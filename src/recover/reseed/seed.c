@@ -5,9 +5,9 @@
  * out of the prefix.  The lock comes last, because running servers act on it at once.  Until
  * then nothing counts, and another attempt takes a higher epoch.
  *
- * With --replace the target has a chain already.  We fence it, and write above it.  Then the swap of
- * the manifest decides, because no server takes a lock whose term is below the manifest's.
- * contrib/models/era.pml has that order.
+ * With --replace the target has a chain already.  We continue it if the copy's log does.  Otherwise
+ * we fence it, and write above it.  Then the swap of the manifest decides, because no server takes a
+ * lock whose term is below the manifest's.  contrib/models/era.pml has that order.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -17,24 +17,20 @@
 #include "base/env/task.h"
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint.h"
+#include "data/history/history.h"
 #include "data/hydrate/engine_copy.h"
-#include "format/codec/codec.h"
 #include "format/entry.h"
 #include "format/epoch.h"
 #include "format/jump.h"
 #include "format/site.h"
-#include "log/replication/replication.h"
+#include "log/leadership/recovery.h"
 #include "node/cluster.h"
-#include "plugin/object/clock.h"
 #include "recover/reseed/donor_int.h"
 
-/* Above any term that a server we have not seen may have.  Keys have ten digits for it. */
-#define SKIPPED_TERMS 1000000u
 #define RANDOM_EPOCHS 4096u
 #define TERMS_PER_EPOCH 256u
 #define ATTEMPTS_MAX 256u /* so many still leave a term within ten digits */
 #define TERM_MAX UINT64_C(9000000000)
-#define SEGMENT_BYTES (4u << 20)
 
 struct seed {
     struct subject *subject;
@@ -43,11 +39,11 @@ struct seed {
     struct paused_leader leader;
     struct copy copy;
     struct sst_source records;
-    uint64_t term, start;    /* start: of the new epoch */
-    struct chain_floor end;  /* of the chain that is written */
-    int64_t revision, above; /* above: what a jump must pass; 0: there is none */
-    struct buffer raw, text; /* raw: the entries up to last_added */
-    uint64_t last_added;
+    uint64_t term, start; /* start: of the new epoch */
+    struct new_chain chain;
+    struct last_entry last;
+    int64_t above; /* what the jump must pass */
+    struct buffer text;
     struct checkpoint_object checkpoint;
     struct manifest_object manifest;
     struct lock_object lock;
@@ -97,38 +93,26 @@ static t4_status
 write_base(struct seed *z, struct error *error)
 {
     const struct node_copy *base = &z->copy.base;
-    struct engine_records *records;
+    struct engine_records *records = nullptr;
     t4_status status;
 
-    step("verifying the storage engine", TASK_UNCOUNTED, 0);
-    status =
-        engine_records_open(z->copy.reader, base->index, base->revision, &records, error);
-    if (status != T4_OK)
-        return status;
+    if (z->copy.reader != nullptr) {
+        step("verifying the storage engine", TASK_UNCOUNTED, 0);
+        if (engine_records_open(z->copy.reader, base->index, base->revision, &records,
+                                error) != T4_OK)
+            return error->status;
+        z->records = engine_records_source(records);
+    }
     step("writing the checkpoint", TASK_RECORDS, base->records);
-    z->records = engine_records_source(records);
     status =
         checkpoint_write_base(z->subject->log, z->subject->identity.data_format,
                               (struct sst_source){next_record, z}, &z->checkpoint, error);
-    engine_records_close(records);
+    if (records != nullptr)
+        engine_records_close(records);
     return status;
 }
 
 /* --- the log ------------------------------------------------------------------------ */
-
-static t4_status
-put_slot(struct seed *z, struct segment *s, struct error *error)
-{
-    char key[SLOT_KEY_BYTES];
-
-    s->cluster_id = z->checkpoint.cluster_id;
-    s->lineage = z->checkpoint.lineage;
-    s->generation = z->checkpoint.generation;
-    buffer_clear(&z->text);
-    segment_encode(&z->text, s);
-    slot_key(key, z->end.next_slot++);
-    return create(z, key, error);
-}
 
 /* Without an entry there is no checkpoint, so the chain must begin at slot 0 again. */
 static t4_status
@@ -138,63 +122,62 @@ write_fences(struct seed *z, struct error *error)
         z->request->keeps_leading ? &z->leader.place : &z->subject->identity.memory.place;
     t4_status status = copy_check_has_entries(&z->copy, known, error);
 
-    while (z->end.next_slot < known->next_slot &&
+    z->lock.term = 1;
+    while (z->chain.end.next_slot < known->next_slot &&
            (status == T4_OK || status == T4_E_EXISTS))
-        status = put_slot(z, &(struct segment){.term = 1, .fence = true}, error);
+        status =
+            new_chain_append(z->subject->log, &z->chain, 0, (struct t4_slice){}, error);
     return status == T4_E_EXISTS ? T4_OK : status;
 }
 
+struct tail {
+    const struct last_entry *after;
+    uint64_t next, end;
+    bool is_joined; /* the copy has the very entry that the chain ends with */
+    wal_replay_fn *take;
+    void *state;
+};
+
 static t4_status
-flush_segment(struct seed *z, struct error *error)
+pass_entry(void *tail, uint64_t index, struct t4_slice bytes, struct error *error)
 {
-    struct segment s = {.term = z->term,
-                        .rule = RULE_OBJECT,
-                        .first_index = z->end.last_index + 1,
-                        .last_index = z->last_added,
-                        .committed = z->end.last_index,
-                        .raw_bytes = (uint32_t)z->raw.len};
-    struct buffer payload = {0};
+    struct tail *t = tail;
+    struct byte_reader r = reader_of(bytes);
+    struct entry e;
+
+    if (index + 1 == t->next && !t->is_joined)
+        t->is_joined = entry_decode_head(&r, &e) && e.revision == t->after->revision &&
+                       e.time_ms == t->after->time_ms;
+    if (!t->is_joined || index != t->next || index > t->end)
+        return T4_OK;
+    t->next++;
+    task_advance(task_current(), TASK_ENTRIES, t->take != nullptr);
+    return t->take != nullptr ? t->take(t->state, index, bytes, error) : T4_OK;
+}
+
+/* An era_tail_fn.  NOTFOUND: the copy's log does not continue the chain. */
+static t4_status
+read_tail(void *seed, const struct last_entry *last, wal_replay_fn *take, void *state,
+          struct error *error)
+{
+    struct seed *z = seed;
+    struct tail t = {last,
+                     last->index + 1,
+                     z->copy.last_index,
+                     .is_joined = last == &z->last || last->index == 0,
+                     take,
+                     state};
     t4_status status;
 
-    if (z->raw.len == 0)
-        return T4_OK;
-    memcpy(s.previous, z->end.hash, HASH_BYTES);
-    compress_append(&payload, buffer_slice(&z->raw));
-    s.payload = buffer_slice(&payload);
-    status = put_slot(z, &s, error);
-    sha256(buffer_slice(&z->text), z->end.hash);
-    z->end.last_index = s.last_index;
-    buffer_clear(&z->raw);
-    buffer_free(&payload);
-    return status;
-}
-
-static t4_status
-add_entry(struct seed *z, struct t4_slice entry, struct error *error)
-{
-    t4_status status =
-        z->raw.len + entry.len > SEGMENT_BYTES ? flush_segment(z, error) : T4_OK;
-
-    segment_entry_append(&z->raw, entry);
-    z->last_added++;
-    task_advance(task_current(), TASK_ENTRIES, 1);
-    return status;
-}
-
-static t4_status
-take_entry(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
-{
-    struct seed *z = arg;
-
-    return index == z->last_added + 1 && index <= z->copy.last_index
-               ? add_entry(z, entry, error)
-               : T4_OK;
-}
-
-static bool
-has_voters(const struct seed *z)
-{
-    return voters_are_open(&z->copy.voters, z->checkpoint.lineage, z->copy.generation);
+    if (last->index <= t.end)
+        step("writing the log", TASK_ENTRIES, t.end - last->index);
+    status = copy_read_log(z->subject, last->index - !t.is_joined, pass_entry, &t,
+                           &(struct wal_inspection){}, error);
+    if (status != T4_OK || (t.is_joined && t.next == t.end + 1))
+        return status;
+    return take != nullptr
+               ? has_changed(error)
+               : error_set(error, T4_E_NOTFOUND, "its log does not continue the store's");
 }
 
 /* A branch or a tenant may have slept through a change of roles. */
@@ -203,60 +186,32 @@ was_standby(const struct subject *s)
 {
     struct leadership_recollection own;
 
+    if (s->dir == nullptr)
+        return false;
     leadership_recall(s->donor->env, s->donor->own_dir, &own, &(struct error){0});
     return own.was_standby || s->identity.memory.was_standby;
-}
-
-/* I10.  A member that returns with more entries then saves and reports them. */
-static t4_status
-add_reset(struct seed *z, struct error *error)
-{
-    const struct copy *c = &z->copy;
-    uint64_t generation = c->generation + jump_generations(JUMP_RESEED);
-    struct env *env = z->subject->donor->env;
-    struct jump jump = {JUMP_RESEED,
-                        .known = c->last_revision,
-                        .above = z->above,
-                        .had_voters = has_voters(z),
-                        .was_standby = was_standby(z->subject),
-                        .now_ms = env->wall_ns(env->state) / MILLISECOND};
-    struct entry e = {.term = z->term,
-                      .time_ms = c->last_time_ms,
-                      .reset = {generation, c->last_index, c->last_revision}};
-    struct new_era era = {&z->copy.eras, ERA_RESEED, .after_term = c->last_term,
-                          .in_doubt = c->last_index - c->base.index, .slot = z->start};
-    struct buffer entry = {0};
-    t4_status status;
-
-    env->random(env->state, era.id, sizeof era.id);
-    if (z->subject->identity.data_format >= DATA_FORMAT_ORIGINS)
-        e.origin = origin_of_task(ALONE_TASK);
-    join_encode_reset(
-        object_checked_time_ms(z->subject->store), &e, jump_revision(jump),
-        eras_are_kept(era.eras, z->subject->identity.data_format) ? &era : NULL, &entry);
-    z->revision = e.revision;
-    status = add_entry(z, buffer_slice(&entry), error);
-    buffer_free(&entry);
-    return status;
 }
 
 static t4_status
 write_log(struct seed *z, struct error *error)
 {
-    struct wal_inspection found;
-    t4_status status;
+    const struct copy *c = &z->copy;
+    struct env *env = z->subject->donor->env;
+    const struct era_start start = {
+        ERA_RESEED,
+        {JUMP_RESEED, .above = z->above,
+         .had_voters = z->subject->dir == nullptr ||
+                       voters_are_open(&c->voters, z->lock.lineage, c->generation),
+         .was_standby = was_standby(z->subject),
+         .now_ms = env->wall_ns(env->state) / MILLISECOND},
+        z->subject->dir != nullptr ? read_tail : nullptr,
+        z,
+        .chain = &z->chain};
+    t4_status status = target_announce_epoch(z->subject, z->start, error);
 
-    z->last_added = z->end.last_index;
-    z->revision = z->copy.last_revision;
-    step("writing the log", TASK_ENTRIES, z->copy.last_index - z->last_added);
-    status = target_announce_epoch(z->subject, z->start, error);
-    if (status == T4_OK)
-        status = copy_read_log(z->subject, z->last_added, take_entry, z, &found, error);
-    if (status == T4_OK && z->last_added != z->copy.last_index)
-        status = has_changed(error);
-    if (status == T4_OK && z->above != 0)
-        status = add_reset(z, error);
-    return status == T4_OK ? flush_segment(z, error) : status;
+    z->lock.term = z->term;
+    return status == T4_OK ? begin_era(z->subject->log, &start, &z->last, nullptr, error)
+                           : status;
 }
 
 /* --- manifest and lock -------------------------------------------------------------- */
@@ -299,8 +254,8 @@ write_manifest(struct seed *z, struct error *error)
     checkpoint_first_objects(&z->checkpoint, hash, s->identity.data_format, &z->lock,
                              &z->manifest);
     z->manifest.n_checkpoints = z->checkpoint.index > 0;
-    z->manifest.eras = z->copy.eras;
-    eras_cut(&z->manifest.eras, z->end.last_index);
+    z->manifest.eras = z->last.eras;
+    eras_cut(&z->manifest.eras, z->chain.end.last_index);
     z->manifest.term = z->term;
     z->manifest.counter = z->start;
     env->random(env->state, z->manifest.put_id, PUT_ID_BYTES);
@@ -310,27 +265,6 @@ write_manifest(struct seed *z, struct error *error)
         return error->status;
     manifest_encode(&z->text, &z->manifest);
     return replace(z, &z->found.manifest, error);
-}
-
-/*
- * Voters may go on before they read the new lock, so it cannot count as released.  As after a
- * repair, its winner first compares their logs.
- */
-static void
-name_voters(const struct seed *z, struct lock_object *lock)
-{
-    const struct subject *s = z->subject;
-
-    lock->released = false;
-    lock->is_watched = true;
-    lock->holder = s->identity.incarnation;
-    lock_sign(lock, BY_REPAIR, NULL);
-    if (z->request->name[0] != '\0')
-        strcat(lock->address, HOSTED_SUFFIX);
-    lock->n_members = z->copy.voters.n;
-    for (uint32_t i = 0; i < lock->n_members; i++)
-        lock->member[i] = (struct lock_member){z->copy.voters.voter[i].id,
-                                               cluster_stand_in(lock->holder)};
 }
 
 static t4_status
@@ -349,16 +283,14 @@ publish(struct seed *z, enum move_state mark, struct error *error)
             z->leader.lock.data_format = lock->data_format;
         *lock = z->leader.lock;
         lock->claimant = 0;
-    } else if (has_voters(z) && z->above == 0) {
-        name_voters(z, lock);
     }
     lock->term = z->term;
     lock->counter = z->start;
     lock->move = mark;
     if (mark != MOVE_NONE) /* a mark without a name does not decode */
         snprintf(lock->moved, sizeof lock->moved, "%s", z->request->name);
-    lock->released_index = z->end.last_index;
-    lock->released_revision = z->revision;
+    lock->released_index = z->chain.end.last_index;
+    lock->released_revision = z->last.revision;
     memcpy(lock->put_id, z->manifest.put_id, PUT_ID_BYTES);
     if (status == T4_OK) {
         lock_encode(&z->text, lock);
@@ -424,13 +356,7 @@ fence_old_chain(struct seed *z, struct error *error)
 
     if (z->request->keeps_leading)
         return z->found.term > z->term ? has_changed(error) : T4_OK;
-    if (z->above == 0)
-        return error_set(error, T4_E_INVALID, "only a jump can replace a database");
-    /* A copy that cannot replace the chain must leave it alone. */
-    status = open_copy(z, error);
-    copy_close(&z->copy);
-    if (status == T4_OK)
-        status = target_fence(z->subject, &term, &z->above, error);
+    status = target_fence(z->subject, &term, &z->above, error);
     if (status == T4_OK)
         status = target_examine(z->subject, &z->found, error);
     z->term = term;
@@ -455,18 +381,60 @@ begin(struct seed *z, struct subject *s, struct error *error)
         return error_set(error, T4_E_INVALID, "the request does not fit this copy");
     z->term = q->term;
     z->above = q->jump_above;
-    /* Even if every member is intact, their primary may have had later writes (I10). */
-    if (z->above == 0 && !q->keeps_leading && was_standby(s))
-        z->above = 1;
-    if (z->found.is_replaced && (status = fence_old_chain(z, error)) != T4_OK)
-        return status;
-    z->term += SKIPPED_TERMS;
+    return T4_OK;
+}
+
+/*
+ * If the store's log can be read up to entry 40 and the copy has 38 to 45, only five entries are
+ * missing.  We then append those, and the store keeps its history.  A store that was set back needs
+ * a new epoch instead, because others may have read what its next slots once held.  NOTFOUND: the
+ * log cannot be continued, and the store is unchanged.
+ */
+static t4_status
+continue_old_chain(struct seed *z, struct error *error)
+{
+    const struct subject *s = z->subject;
+    const struct recovery_options o = {.env = s->donor->env,
+                                       .store = s->store,
+                                       .timeout_ns =
+                                           s->donor->options.set->lead.timeout_ns,
+                                       .accept_loss = true,
+                                       .gives_up_lost_end = true,
+                                       .above = z->above > 0 ? z->above : 1,
+                                       .tail = read_tail,
+                                       .arg = z,
+                                       .data_format = s->identity.data_format};
+    struct recovery done = {};
+    t4_status status = open_copy(z, error);
+
+    copy_close(&z->copy);
+    if (status != T4_OK)
+        return status == T4_E_NOTFOUND ? error->status = T4_E_CORRUPT : status;
+    if (z->found.term < z->term || was_standby(s) || !target_is_usable(s, s->store))
+        return T4_E_NOTFOUND;
+    status = recovery_run(&o, &done, error);
+    z->last.revision = done.new_revision;
+    return status == T4_E_CORRUPT || status == T4_E_INVALID ? T4_E_NOTFOUND : status;
+}
+
+static t4_status
+claim_prefix(struct seed *z, struct error *error)
+{
+    const struct subject *s = z->subject;
+    const T4__V1__ReseedRequest *q = z->request;
+
+    if (z->found.is_replaced && fence_old_chain(z, error) != T4_OK)
+        return error->status;
+    z->term += RESEED_TERMS;
     /* A repair would take a late segment with a higher term for the last leader's. */
     z->term += epochs_of_earlier_attempts(z) * TERMS_PER_EPOCH;
     z->start = epoch_start((q->epoch > z->found.epoch ? q->epoch : z->found.epoch) + 1);
     z->checkpoint = (struct checkpoint_object){.cluster_id = s->identity.cluster_id,
                                                .lineage = s->identity.lineage,
                                                .generation = 1};
+    z->lock = (struct lock_object){s->identity.data_format, s->identity.cluster_id,
+                                   .lineage = s->identity.lineage};
+    z->chain.lock = &z->lock;
     cluster_encode(&z->text, &(struct cluster_object){s->identity.cluster_id,
                                                       s->identity.lineage, WINDOW_MAX});
     return z->found.is_replaced
@@ -478,7 +446,6 @@ static void
 end(struct seed *z)
 {
     copy_close(&z->copy);
-    buffer_free(&z->raw);
     buffer_free(&z->text);
     mem_free(z);
 }
@@ -507,7 +474,7 @@ write_data(struct seed *z, struct error *error)
 {
     struct checkpoint_object *c = &z->checkpoint;
     struct copy *copy = &z->copy;
-    t4_status status = open_copy(z, error);
+    t4_status status = z->subject->dir != nullptr ? open_copy(z, error) : T4_OK;
 
     if (status != T4_OK)
         return status;
@@ -515,30 +482,31 @@ write_data(struct seed *z, struct error *error)
         z->start = epoch_start(epoch_of(copy->voters.epoch) + 1);
     if (!z->request->keeps_leading)
         skip_random_epochs(z);
-    c->generation = copy->generation;
+    c->generation = z->chain.generation = copy->generation;
     /* Every log with an entry of this term contains the base. */
     c->term = copy->last_term != 0 ? copy->last_term : copy->term;
     c->index = copy->base.index;
-    c->revision = z->revision = copy->base.revision;
+    c->revision = copy->base.revision;
     c->compacted = copy->base.compacted;
     c->time_ms = copy->time_ms;
+    z->last = (struct last_entry){c->index, c->generation, copy->last_time_ms,
+                                  c->revision, copy->eras};
+    z->last.eras.term = copy->last_term;
     if (c->index > 0)
-        c->place = z->end = (struct chain_floor){
+        c->place = z->chain.end = (struct chain_floor){
             .next_slot = z->start, .term = c->term, .last_index = c->index};
     status = c->index > 0 ? write_base(z, error) : write_fences(z, error);
     copy_close(copy);
     return status == T4_OK && !z->request->keeps_leading ? write_log(z, error) : status;
 }
 
-t4_status
-seed_write(struct subject *s, int64_t *revision, struct error *error)
+static t4_status
+write_new_chain(struct seed *z, struct error *error)
 {
-    struct seed *z = mem_zalloc(sizeof *z);
-    bool leads = s->request->keeps_leading;
-    t4_status status = begin(z, s, error);
+    t4_status status = claim_prefix(z, error);
 
-    if (status == T4_OK && leads) {
-        status = node_pause_uploads(s->node, &z->leader, error);
+    if (status == T4_OK && z->request->keeps_leading) {
+        status = node_pause_uploads(z->subject->node, &z->leader, error);
         z->term = z->leader.lock.term;
         if (z->start <= z->leader.lock.counter)
             z->start = epoch_start(epoch_of(z->leader.lock.counter) + 1);
@@ -547,14 +515,82 @@ seed_write(struct subject *s, int64_t *revision, struct error *error)
         status = write_data(z, error);
     if (status == T4_OK)
         status = confirm(z, error);
-    if (status == T4_OK)
-        status = publish(z, MOVE_NONE, error);
-    *revision = z->revision;
+    return status == T4_OK ? publish(z, MOVE_NONE, error) : status;
+}
+
+t4_status
+seed_write(struct subject *s, T4__V1__ReseedResponse *r, struct error *error)
+{
+    struct seed *z = mem_zalloc(sizeof *z);
+    bool leads = s->request->keeps_leading;
+    t4_status status = begin(z, s, error);
+
+    if (status == T4_OK && z->found.is_replaced && !leads) {
+        status = continue_old_chain(z, error);
+        r->is_stored = status == T4_OK;
+        status = status == T4_E_NOTFOUND ? T4_OK : status;
+    }
+    if (status == T4_OK && !r->is_stored)
+        status = write_new_chain(z, error);
+    r->revision = z->last.revision;
     end(z);
     if (status != T4_OK || !leads)
         return status;
     step("uploading the newest writes", TASK_UNCOUNTED, 0);
     return node_resume_uploads(s->node, error);
+}
+
+/* The store's own log, as far as it can be read, stands in for a disk. */
+t4_status
+store_pass_archive(const struct settings *set, const char *tmp,
+                   const struct recovery_options *o, struct recovery *r,
+                   struct error *error)
+{
+    const struct objectlog_options options = {
+        o->env, o->store, .address = "", .timeout_ns = o->timeout_ns, .use = USE_WRITE};
+    T4__V1__ReseedRequest q = T4__V1__RESEED_REQUEST__INIT;
+    struct subject s = {&(struct donor){.options.set = set, .env = o->env}, &q,
+                        .store = o->store, .log = objectlog_new(&options),
+                        .identity = {.cluster_id = r->lock.cluster_id,
+                                     .lineage = r->lock.lineage,
+                                     .data_format = r->lock.data_format}};
+    struct history_options source = {o->env, .tmp = tmp};
+    struct seed *z = mem_zalloc(sizeof *z);
+    struct history *h = nullptr;
+    t4_status status =
+        objectlog_open(&options, &source.log, &(enum objectlog_found){}, error);
+
+    if (status == T4_OK)
+        status = history_open(&source, &(struct history_moment){.index = r->last.index},
+                              &h, error);
+    if (status == T4_OK) {
+        const struct history_point *at = history_point(h);
+        const struct era *newest = eras_newest(&objectlog_manifest(source.log)->eras);
+
+        z->records = history_records(h, 0);
+        z->copy = (struct copy){.base = {at->index, 0, at->revision, at->compacted},
+                                .time_ms = at->time_ms,
+                                .last_time_ms = at->time_ms,
+                                .last_term = at->term,
+                                .generation = r->last.generation,
+                                .eras = r->last.eras};
+        q.replaces = (char *[]){(char *)(uintptr_t)OWN_DATABASE};
+        q.n_replaces = 1;
+        q.term = r->lock.term + VOTERS_TERMS * lock_has_votes(&r->lock);
+        /* The lost part may have jumps. */
+        q.jump_above = newest != nullptr && newest->revision > o->above ? newest->revision
+                                                                        : o->above;
+        status = begin(z, &s, error);
+        if (status == T4_OK)
+            status = write_new_chain(z, error);
+    }
+    r->is_needed = true;
+    r->new_revision = z->last.revision;
+    end(z);
+    history_close(h);
+    objectlog_close(source.log);
+    objectlog_close(s.log);
+    return status;
 }
 
 /* It looks like a branch that was unforked while it had children. */
@@ -577,6 +613,8 @@ seed_bury(struct subject *s, struct error *error)
     if (status == T4_OK)
         status = begin(z, s, error);
     if (status == T4_OK)
+        status = claim_prefix(z, error);
+    if (status == T4_OK)
         status = target_register(s, BRANCH_REMOVING, error);
     if (status == T4_OK)
         status = publish(z, MOVE_REMOVED, error);
@@ -591,6 +629,8 @@ write_retired(struct subject *parent, struct error *error)
     struct seed *z = mem_zalloc(sizeof *z);
     t4_status status = begin(z, parent, error);
 
+    if (status == T4_OK)
+        status = claim_prefix(z, error);
     if (status == T4_OK)
         status = publish(z, MOVE_PROMOTED, error);
     end(z);

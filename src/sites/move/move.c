@@ -284,8 +284,8 @@ edit_idle_lock(struct shipment *s, struct t4_slice key, struct buffer *text,
         return T4_E_EXISTS;
     if (is_main && !l.released) {
         l.released = true;
-        l.released_index = m->end.index;
-        l.released_revision = m->end.revision;
+        l.released_index = m->end.last.index;
+        l.released_revision = m->end.last.revision;
         l.lease_ms = 0;
     }
     if (l.move == MOVE_NONE || mark == MOVE_NONE)

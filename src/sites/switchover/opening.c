@@ -93,29 +93,24 @@ jump(struct visit *v, struct objectlog *c, struct error *error)
     const struct site_object *site = &v->pass->hold->site;
     struct lock_object next = *objectlog_lock(c);
     struct env *env = v->pass->sites->env;
+    const struct era_start start = {
+        ERA_PROMOTION,
+        .jump = {JUMP_PROMOTION, .above = next.released_revision,
+                 .now_ms = env->wall_ns(env->state) / MILLISECOND, .size = site->jump}};
     struct recovery end = {0};
     t4_status status = recovery_find_end(c, &end, error);
 
     if (status == T4_OK)
         status = announce_late_slots(c, error);
-    if (status == T4_OK &&
-        end.writer != site->change) { /* or an earlier run has jumped */
-        status = recovery_append_reset(
-            c, ERA_PROMOTION,
-            (struct jump){JUMP_PROMOTION, .above = next.released_revision,
-                          .now_ms = env->wall_ns(env->state) / MILLISECOND,
-                          .size = site->jump},
-            &end, error);
-        end.index++;
-        end.revision = end.new_revision;
-    }
     if (status == T4_OK)
-        status = recovery_publish_eras(c, &end, error);
+        status = end.writer == site->change /* an earlier run has jumped */
+                     ? era_publish(c, &end.last, error)
+                     : begin_era(c, &start, &end.last, nullptr, error);
     if (status == T4_OK)
         status =
             objectlog_remove(c, (struct t4_slice[]){slice_str(SKIPPED_KEY)}, 1, error);
-    next.promoted_index = next.released_index = end.index;
-    next.released_revision = end.revision;
+    next.promoted_index = next.released_index = end.last.index;
+    next.released_revision = end.last.revision;
     return status == T4_OK ? unmark(v, c, &next, error) : status;
 }
 

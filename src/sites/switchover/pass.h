@@ -9,9 +9,6 @@
 #include "base/units.h"
 #include "sites/switchover/switchover.h"
 
-/* Above what the old site can reach, even with two runs of t4 recover.  Keys have ten digits. */
-#define PROMOTION_TERMS 30000000u
-
 /* A store, and the version of its `site` that allows the work. */
 struct site_hold {
     struct objectlog *root;

@@ -123,8 +123,8 @@ release_for_holder(struct visit *v, struct error *error)
     status = seize(v, v->other, &next, &c, error);
     if (status == T4_OK)
         status = recovery_find_end(c, &end, error);
-    if (status == T4_OK && end.index >= next.released_index)
-        status = objectlog_release(c, end.index, end.revision, error);
+    if (status == T4_OK && end.last.index >= next.released_index)
+        status = objectlog_release(c, end.last.index, end.last.revision, error);
     objectlog_close(c);
     return status;
 }
