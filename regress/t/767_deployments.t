@@ -193,6 +193,34 @@ def drafts(server):
     TAP.equal((call(rest, "add", body=draft).status, loaded(c)["shop"], c.values(b"/shop/")), (400, 1, {}), "nothing of it is stored")
 
 
+def conditions(server):
+    rest, c = Rest(server), Scripts(server.address)
+    body = """function move() kv.put("/if/out", tostring(#kv.prefix("/if/in/"))) end
+        function leased() lease.ttl(lease.grant(9)) move() end"""
+    c.load("cond", body)
+
+    def after(function, change):
+        path = "/scripts/cond/functions/%s:call" % function
+        rest.put("/keys//if/in/a", b"")
+        tried = rest.post(path, {}, dry_run="true")
+        change()
+        before = rest.get("/status")["revision"]
+        status = rest.post(path, {"if_rev": tried["revision"], "if_version": tried["version"]}).status
+        return status, rest.get("/status")["revision"] != before
+
+    def delete_and_compact():
+        rest.post("/compact", {"rev": rest.delete("/keys//if/in/a")["revision"]})
+
+    changes = [lambda: rest.put("/keys//if/other", b""), lambda: rest.put("/keys//if/in/b", b""), lambda: rest.put("/keys//if/out", b""),
+               lambda: rest.delete("/keys//if/in/a"), delete_and_compact, lambda: c.load("cond", body + " " * loaded(c)["cond"])]
+    for function in ("move", "leased"):  # the second runs in the log's order
+        TAP.equal([after(function, change) for change in changes], [(200, True)] + [(412, False)] * 5,
+                  "%s writes only if the keys and the module are those of its dry run" % function)
+    TAP.equal([rest.post("/scripts/cond:rollback", {"version": 1, "if_version": 2}).status, rest.delete("/scripts/cond", if_version=2).status,
+               rest.post("/scripts/cond:rollback", {"version": 1, "if_version": 3}).status, rest.delete("/scripts/cond", if_version=1).status],
+              [412, 412, 200, 204], "a rollback and a removal can depend on the version too")
+
+
 def deployers(server):
     c = Scripts(server.address)
     c.load("audit", """trigger {name = "copy", after = "put", prefix = "/shop/", call = function(ev)
@@ -218,6 +246,7 @@ def deployers(server):
     TAP.equal([app.put("/keys//drop/a", b"", dry_run="true").status, app.delete("/keys//drop/a", dry_run="true").status,
                app.put("/keys//secret/a", b"", dry_run="true").status], [200, 403, 403], "it does not tell whether an unreadable key exists")
     TAP.equal([call(who, "add", dry_run="true").status for who in (ci, app)], [200, 403], "the dry run of a call is for deployers")
+    TAP.equal(call(app, "add", body={"if_rev": 1}).status, 403, "and so is if_rev")
     TAP.ok("permission" in ci.post("/scripts/audit/functions/broken:call", {}, dry_run="true")["failure"], "of that module")
     TAP.ok("all keys" in call(ci, "f", body={"source": source("shop", "function f() end").decode()}, dry_run="true")["failure"],
            "and a source to try needs the rights to load it")
@@ -268,7 +297,7 @@ def main():
         expired_messages(server)
     with t4test.T4(["--bcrypt-cost=4"]) as server:
         server.start()
-        for part in (saved_files, broken_scripts, drafts, deployers):
+        for part in (saved_files, broken_scripts, drafts, conditions, deployers):
             part(server)
     TAP.done()
 

@@ -134,6 +134,16 @@ def moments(c, rest):
                rest.post("/keys:restore", {"prefix": "m/", "to": "2", "to_rev": 2}).status,
                refusal(c, "Restore", revision=2, deleted_only=True).split(":")[0]],
               [412, 400, 400, "INVALID_ARGUMENT"], "conflicts and doubtful requests are refused")
+    overwrite = {"revision": write(c, {b"if/a": b"1"}), "on_conflict": "overwrite"}
+    write(c, {b"if/a": b"2"})
+    seen = rest.post("/undo", overwrite, dry_run="true")["target_revision"]
+    unseen = write(c, {b"if/a": b"3"})
+    write(c, {b"if/%d" % i: b"" for i in range(4)} | {b"if/Zoo\0": b""})
+    TAP.equal([(rest.post("/undo", overwrite | {"if_rev": rev}).status, values(c).get(b"if/a")) for rev in (seen, unseen)],
+              [(412, b"3"), (200, None)], "with if_rev, an undo overwrites only what its dry run showed")
+    write(c, dict.fromkeys(under(c, b"if/")))
+    TAP.equal([(row["keys"], row["deleted"]) for row in rest.items("/revisions", after=seen, match="/zO", deleted_only="true")],
+              [(["if/Zoo\0"], 1)], "the log finds a deleted key by a part of its name")
     TAP.equal([len(rest.delete("/marks", text="deploy 4.1", revision=marked)["items"]), labels(c),
                rest.delete("/marks", text="deploy").status],
               [1, ["deploy 4.1", "14:03"], 404], "a mark can be removed")

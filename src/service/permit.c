@@ -491,7 +491,9 @@ need_for_script(const struct inquiry *q, const struct script_request *r)
 {
     switch (r->op) {
     case SCRIPT_CALL: {
-        enum etcd_error error = q->is_dry_run ? need_role(q, ROLE_DEPLOY) : ETCD_OK;
+        /* if_revision tells when keys changed that only the function may read. */
+        enum etcd_error error =
+            q->is_dry_run || r->if_revision != 0 ? need_role(q, ROLE_DEPLOY) : ETCD_OK;
 
         return error == ETCD_OK ? need_call(q, r->name) : error;
     }

@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "base/memory.h"
 #include "data/sort/sort.h"
@@ -42,6 +43,17 @@ changes_compare_revisions(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+static bool
+contains(struct t4_slice key, const char *text)
+{
+    size_t n = text != nullptr ? strlen(text) : 0;
+
+    for (size_t i = 0; i + n <= key.len; i++)
+        if (n == 0 || strncasecmp((const char *)key.data + i, text, n) == 0)
+            return true;
+    return false;
+}
+
 bool
 changes_selects_key(const struct travel_request *q, const struct mutation *m)
 {
@@ -49,6 +61,7 @@ changes_selects_key(const struct travel_request *q, const struct mutation *m)
            (q->key.len == 0 || range_contains(q->key, q->range_end, m->key)) &&
            (q->op != TRAVEL_REVISIONS || !q->deleted_only ||
             (m->flags & MUTATION_TOMBSTONE) != 0) &&
+           (q->op != TRAVEL_REVISIONS || contains(m->key, q->text)) &&
            selection_has(q->selection, m->key);
 }
 

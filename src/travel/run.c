@@ -83,7 +83,8 @@ check_options(const struct travel_request *q)
         {WITH_DELETED_ONLY, q->deleted_only,
          "a restore of only the deleted keys needs a range or a list of keys"},
         {WITH_IF_REVISION, q->if_revision > 0,
-         "only a merge, an apply or a restore of some keys can depend on a revision"},
+         "only a merge, an apply, an undo or a restore of some keys can depend on a "
+         "revision"},
         {WITH_STORE, travel_has_name(q->from_store),
          "only a merge or a diff can read another store"},
         {WITH_FILTERS, travel_filters_changes(q),

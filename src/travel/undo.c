@@ -446,7 +446,7 @@ record_merges(struct undo *u, struct error *error)
 }
 
 static t4_status
-undo_keys(struct undo *u, struct error *error)
+undo_keys(struct undo *u, int64_t if_revision, struct error *error)
 {
     t4_status status;
 
@@ -461,7 +461,7 @@ undo_keys(struct undo *u, struct error *error)
         u->merges = true;
         status = find_changes(u, error);
     }
-    u->request.if_revision = u->merges ? 0 : u->revision;
+    u->request.if_revision = u->merges ? if_revision : u->revision;
     if (u->steps.admits_keys && travel_is_limited(u->context))
         travel_forget_keys(u->context);
     if (status == T4_OK)
@@ -519,7 +519,7 @@ travel_undo(const struct travel_context *c, const struct travel_request *q,
                      ? undo_whole(&u, error)
                      : T4_E_PRECONDITION;
         if (status == T4_E_PRECONDITION)
-            status = undo_keys(&u, error);
+            status = undo_keys(&u, q->if_revision, error);
     }
     travel_close(&u.database);
     return status;

@@ -39,6 +39,8 @@ scripts_call(struct call *c, const ProtobufCMessage *message)
     q->serializable = m->serializable;
     q->inline_failure = m->inline_failure;
     q->wait_ms = m->wait_ms;
+    q->if_revision = m->if_revision;
+    q->if_version = m->if_version;
     take_strings(c, m->strings, m->n_strings);
     c->request.node.dry_run = m->dry_run;
     call_submit(c, SERVICE_SCRIPT);
@@ -70,7 +72,7 @@ scripts_module(struct call *c, const ProtobufCMessage *message)
 {
     const T4__V1__ModuleRequest *m = (const void *)message;
 
-    begin(c, m->name, (int64_t)m->version);
+    begin(c, m->name, (int64_t)m->version)->if_version = m->if_version;
     call_submit(c, SERVICE_SCRIPT);
 }
 

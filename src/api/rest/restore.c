@@ -132,6 +132,7 @@ read_keys(struct rest_call *c, struct travel_request *q)
     q->key = range.key;
     q->range_end = range.end;
     q->deleted_only = rest_bool(c->in, "deleted_only");
+    q->if_revision = rest_int(c->in, "if_rev");
     q->limit = rest_int(c->in, "limit");
     q->with_origins = true;
     return true;
@@ -140,8 +141,7 @@ read_keys(struct rest_call *c, struct travel_request *q)
 static void
 restore_keys(struct rest_call *c)
 {
-    struct travel_request q = {.op = TRAVEL_RESTORE,
-                               .if_revision = rest_int(c->in, "if_rev")};
+    struct travel_request q = {.op = TRAVEL_RESTORE};
 
     if (read_target(c, &q) && read_keys(c, &q))
         report_ask(c, q, report_show_plan);
@@ -228,6 +228,7 @@ static const struct rest_field which_keys_fields[] = {
     OPTIONAL("keys", BYTES, "Up to 10,000 keys, instead of a range.", .list = true, .min = 1),
     INCLUDE(rest_range_fields), INCLUDE(rest_selection_fields),
     OPTIONAL("deleted_only", BOOL, "Only bring back keys that are missing now, and leave all others alone."),
+    OPTIONAL("if_rev", INT64, "Fail with 412 if a key to be written changed after this revision.", .min = 1),
     INCLUDE(report_change_fields),
     {0}};
 
@@ -293,9 +294,7 @@ const struct rest_route rest_restore_routes[] = {
           .params = FIELDS(INCLUDE(report_listing_fields), INCLUDE(report_branch_fields)),
           .body = FIELDS(
               INCLUDE(which_keys_fields), INCLUDE(to_fields),
-              OPTIONAL("no_dependents", BOOL, "Only list what was deleted with the selected objects."),
-              OPTIONAL("if_rev", INT64, "Fail with 412 if a key to be written changed after this revision.",
-                       .min = 1)),
+              OPTIONAL("no_dependents", BOOL, "Only list what was deleted with the selected objects.")),
           .response = report_plan_fields),
     ROUTE(POST, "/restore", restore_database, "Restore the whole database in place",
           .doc = "It deletes no history, so another restore undoes it. To look at the past first, "

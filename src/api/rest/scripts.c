@@ -98,7 +98,27 @@ ask_modules(struct rest_call *c, const char *method)
 
     q.name = rest_text(c->in, "module");
     q.version = (uint64_t)rest_int(c->in, "version");
+    q.if_version = (uint64_t)rest_int(c->in, "if_version");
     return rest_rpc(c, method, &q.base, &t4__v1__modules_response__descriptor);
+}
+
+/* The service has one code for this and for a missing dependency, so we look ourselves. */
+static void
+explain_conflict(struct rest_call *c, int64_t expected)
+{
+    struct rest_call *lookup;
+    const T4__V1__ModulesResponse *r;
+
+    if (c->problem != PROBLEM_CONFLICT || expected == 0)
+        return;
+    lookup = rest_call_copy(c);
+    json_object_del(lookup->in, "version");
+    json_object_del(lookup->in, "if_version");
+    r = ask_modules(lookup, SCRIPT "Get");
+    if (r != NULL ? (int64_t)r->modules[0]->version != expected
+                  : lookup->problem == PROBLEM_NOT_FOUND && expected > 0)
+        rest_retype(c, PROBLEM_PRECONDITION);
+    rest_call_free(lookup);
 }
 
 static void
@@ -125,6 +145,7 @@ static void
 roll_back_script(struct rest_call *c)
 {
     show_one(c, ask_modules(c, SCRIPT "Rollback"));
+    explain_conflict(c, rest_int(c->in, "if_version"));
 }
 
 static void
@@ -170,6 +191,7 @@ static void
 delete_script(struct rest_call *c)
 {
     ask_modules(c, SCRIPT "Remove");
+    explain_conflict(c, rest_int(c->in, "if_version"));
 }
 
 static void
@@ -229,19 +251,6 @@ read_expected_version(struct rest_call *c, int64_t *version)
                      "If-None-Match: *");
 }
 
-/* The service has one code for this and for a missing dependency, so we look ourselves. */
-static void
-explain_failed_load(struct rest_call *c, int64_t expected)
-{
-    struct rest_call *lookup = rest_call_copy(c);
-    const T4__V1__ModulesResponse *r = ask_modules(lookup, SCRIPT "Get");
-
-    if (r != NULL ? (int64_t)r->modules[0]->version != expected
-                  : lookup->problem == PROBLEM_NOT_FOUND && expected > 0)
-        rest_retype(c, PROBLEM_PRECONDITION);
-    rest_call_free(lookup);
-}
-
 static void
 put_script(struct rest_call *c)
 {
@@ -265,8 +274,7 @@ put_script(struct rest_call *c)
     else if (read_expected_version(c, &q.expect_version))
         show_one(c, rest_rpc(c, SCRIPT "Load", &q.base,
                              &t4__v1__modules_response__descriptor));
-    if (c->problem == PROBLEM_CONFLICT && q.expect_version != 0)
-        explain_failed_load(c, q.expect_version);
+    explain_conflict(c, q.expect_version);
     buffer_free(&room);
 }
 
@@ -311,6 +319,10 @@ show_failure(struct rest_call *c, const T4__V1__CallResponse *r)
     failure.cause =
         f->key_reused ? CAUSE_KEY_REUSED : failure_cause_named(slice_str(f->cause));
     rest_fail_service(c, ETCD_FAILURE, &failure);
+    /* Whatever a script causes has a cause. */
+    if (f->code == CODE_FAILED_PRECONDITION && failure.cause == CAUSE_OTHER &&
+        (rest_has(c->in, "if_rev") || rest_has(c->in, "if_version")))
+        rest_retype(c, PROBLEM_PRECONDITION);
     rest_set_details(c, rest_from_pb(f->details));
     show_log(c, r);
 }
@@ -355,6 +367,8 @@ call_function(struct rest_call *c)
     q.serializable = rest_bool(c->in, "serializable");
     q.dry_run = c->dry_run;
     q.inline_failure = true;
+    q.if_revision = rest_int(c->in, "if_rev");
+    q.if_version = (uint64_t)rest_int(c->in, "if_version");
     q.wait_ms = (uint64_t)rest_int(c->in, "wait_ms");
     if (q.wait_ms > 0 && !c->dry_run) {
         rest_call_waiting(c, &q.base, show_outcome);
@@ -480,6 +494,8 @@ explain_triggers(struct rest_call *c)
 /* clang-format off */
 static const struct rest_field name_fields[] = {REQUIRED("module", TEXT, "The module.", .min = 1), {0}};
 
+#define IF_VERSION OPTIONAL("if_version", INT, "Fail with 412 unless this is the module's current version.", .min = 1)
+
 #define WARNINGS OPTIONAL("warnings", TEXT, "After a load or rollback: likely mistakes, and triggers that are still off.", .list = true), \
     OPTIONAL("load", INT, "After a load that changed something, or its rollback: the load's number.")
 
@@ -561,12 +577,12 @@ const struct rest_route rest_script_routes[] = {
           .body = FIELDS(REQUIRED("source", BYTES, "The source.")),
           .response = module_fields),
     ROUTE(DELETE, "/scripts/{module}", delete_script, "Remove a module", .roles = ROLE_DEPLOY,
-          .params = name_fields),
+          .params = FIELDS(INCLUDE(name_fields), IF_VERSION)),
     ROUTE(GET, "/scripts/{module}/versions", list_script_versions, "List a module's stored versions",
           .roles = ROLE_DEPLOY, .params = name_fields, .response = modules_fields),
     ROUTE(POST, "/scripts/{module}:rollback", roll_back_script, "Make a stored version the current one", .roles = ROLE_DEPLOY,
           .params = name_fields,
-          .body = FIELDS(OPTIONAL("version", INT, "The default is the one before the current one.", .min = 1)),
+          .body = FIELDS(OPTIONAL("version", INT, "The default is the one before the current one.", .min = 1), IF_VERSION),
           .response = module_fields),
     ROUTE(POST, "/scripts/{module}/functions/{name}:call", call_function, "Call a function",
           .doc = "The call is one transaction. You need the permission to call it, and for a dry run the right "
@@ -578,7 +594,10 @@ const struct rest_route rest_script_routes[] = {
           .body = FIELDS(
               OPTIONAL("args", ANY, "The first argument.", .is_encoded = true),
               OPTIONAL("strings", BYTES, "Further arguments.", .list = true),
-              OPTIONAL("source", BYTES, "With `dry_run`: run as if this module had been loaded.", .min = 1)),
+              OPTIONAL("source", BYTES, "With `dry_run`: run as if this module had been loaded.", .min = 1),
+              OPTIONAL("if_rev", INT64, "Fail with 412 if a key that it reads or writes changed after this revision, "
+                       "such as that of a dry run. Needs the role t4:deploy.", .min = 1),
+              IF_VERSION),
           .response = FIELDS(
               OPTIONAL("result", ANY, "What the function returned.", .is_encoded = true),
               OPTIONAL("raw_result", BYTES, "Instead of `result`: its text, if the server cannot embed it."),

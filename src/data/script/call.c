@@ -3,8 +3,48 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <inttypes.h>
+
 #include "base/env/env.h"
 #include "data/script/script_int.h"
+
+static enum etcd_error
+find_conflict(const struct script_work *w, struct txn *now, int64_t since, bool *conflict)
+{
+    struct byte_reader r = reader_of(buffer_slice(&w->reads));
+    enum etcd_error error = ETCD_OK;
+
+    while (error == ETCD_OK && !*conflict && reader_left(&r) > 0) {
+        struct t4_slice key = reader_counted(&r), range_end = reader_counted(&r);
+
+        error = txn_changed_since(now, key, range_end, since, conflict);
+    }
+    return error;
+}
+
+/* The written keys count as read, so script_rebase() also notices a write after this check. */
+static enum etcd_error
+check_revision(struct script_work *w, int64_t revision)
+{
+    bool has_changed = revision > w->revision;
+    enum etcd_error error;
+
+    for (size_t i = 0; i < txn_count_writes(w->txn); i++) {
+        const struct mutation *m = txn_write_at(w->txn, i);
+
+        if (m == NULL)
+            continue;
+        buffer_append_counted(&w->reads, m->key);
+        buffer_append_counted(&w->reads, slice_of(NULL, 0));
+    }
+    error = find_conflict(w, w->txn, revision, &has_changed);
+    if (error != ETCD_OK || !has_changed)
+        return error;
+    return WORK_FAIL(w, CODE_FAILED_PRECONDITION,
+                     "the keys that the function uses are not those of revision %" PRId64
+                     ", so nothing was written; try it again with a dry run",
+                     revision);
+}
 
 static enum etcd_error
 call_function(struct script_work *w, const struct script_request *r)
@@ -12,7 +52,10 @@ call_function(struct script_work *w, const struct script_request *r)
     struct script_item *function = catalog_item(w->catalog, DECLARES_FUNCTION, r->name);
     struct t4_run run = {
         .json = r->json, .strings = r->strings, .n_strings = r->n_strings};
-    struct t4_session s = {.work = w, .item = function, .brief = w->brief};
+    struct t4_session s = {.work = w,
+                           .item = function,
+                           .brief = w->brief,
+                           .is_conditional = r->if_revision != 0};
     struct t4_slice shown = abridged(r->name);
     enum etcd_error error;
 
@@ -21,12 +64,16 @@ call_function(struct script_work *w, const struct script_request *r)
             w, CODE_NOT_FOUND,
             "there is no function \"%.*s\"; t4 script list shows the modules",
             SLICE_ARGS(shown));
+    if (manage_check_version(w, r, function->module) != ETCD_OK)
+        return ETCD_FAILURE;
     if (w->brief && function->slow)
         return work_retry(w, RETRY_ON_WORKER);
     w->function = function;
     s.module = function->module;
     w->wait.is_allowed = r->may_wait;
     error = run_item(&s, &run);
+    if (error == ETCD_OK && s.is_conditional)
+        error = check_revision(w, r->if_revision);
     if (error != ETCD_OK || txn_count_writes(w->txn) > 0 || w->lease_changes.len > 0)
         w->wait.is_wanted = false;
     if (w->retry == RETRY_ON_WORKER)
@@ -67,20 +114,6 @@ leases_are_valid(struct script_work *w)
     return true;
 }
 
-static enum etcd_error
-find_conflict(const struct script_work *w, struct txn *now, bool *conflict)
-{
-    struct byte_reader r = reader_of(buffer_slice(&w->reads));
-    enum etcd_error error = ETCD_OK;
-
-    while (error == ETCD_OK && !*conflict && reader_left(&r) > 0) {
-        struct t4_slice key = reader_counted(&r), range_end = reader_counted(&r);
-
-        error = txn_changed_since(now, key, range_end, w->revision, conflict);
-    }
-    return error;
-}
-
 enum etcd_error
 script_rebase(struct script_work *w, struct txn *txn, int64_t revision,
               struct lease_table *leases, bool *conflict)
@@ -94,7 +127,7 @@ script_rebase(struct script_work *w, struct txn *txn, int64_t revision,
     if (*conflict)
         w->retry = RETRY_IN_ROLE;
     else if (overtaken && w->reads.len > 0)
-        error = find_conflict(w, txn, conflict);
+        error = find_conflict(w, txn, w->revision, conflict);
     if (error == ETCD_TOO_MUCH_WORK) { /* a run in the role needs no such check */
         error = ETCD_OK;
         *conflict = true;

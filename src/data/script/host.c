@@ -146,7 +146,7 @@ record_read(struct t4_session *s, struct t4_slice key, struct t4_slice end,
     bool may_conflict =
         s->work->leases == NULL && !(s->item->is.flags & T4_FUNCTION_READ_ONLY);
 
-    if (revision > 0 || !(may_conflict || may_wait(s)))
+    if (revision > 0 || !(may_conflict || may_wait(s) || s->is_conditional))
         return;
     buffer_append_counted(&s->work->reads, key);
     buffer_append_counted(&s->work->reads, end);

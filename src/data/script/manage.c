@@ -1175,6 +1175,17 @@ wants_errors_of(void *change, const struct error_origin *e)
                      : !is_deployer(c);
 }
 
+enum etcd_error
+manage_check_version(struct script_work *w, const struct script_request *r,
+                     const struct script_module *m)
+{
+    if (r->if_version == 0 || r->if_version == m->version.number)
+        return ETCD_OK;
+    return WORK_FAIL(w, CODE_FAILED_PRECONDITION,
+                     "the module %.*s is at version %" PRIu64 ", which was not expected",
+                     SLICE_ARGS(m->name), m->version.number);
+}
+
 static enum etcd_error
 dispatch(struct change *c)
 {
@@ -1205,6 +1216,8 @@ dispatch(struct change *c)
         return verdict(c);
     if (m == NULL)
         return not_found(c, "module");
+    if (manage_check_version(c->work, r, m) != ETCD_OK)
+        return ETCD_FAILURE;
     if (r->op != SCRIPT_LIST)
         return r->op == SCRIPT_REMOVE ? remove_module(c, m) : use_version(c, m);
     for (struct module_version v = {0}; next_version(c->old, m->name, &v);)

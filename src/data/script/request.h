@@ -58,9 +58,11 @@ struct script_request {
     struct t4_slice name;
     const struct t4_slice *strings; /* CALL: further arguments; LOAD: the sources */
     size_t n_strings;
-    int64_t number; /* the version, the expected version, the load or the id */
-    bool prune;     /* LOAD */
+    int64_t number;      /* the version, the expected version, the load or the id */
+    bool prune;          /* LOAD */
+    uint64_t if_version; /* CALL, ROLLBACK, REMOVE */
     /* CALL */
+    int64_t if_revision;
     struct t4_slice source; /* of a dry run: the module to try */
     struct t4_slice json, idempotency_key;
     bool serializable, inline_failure;

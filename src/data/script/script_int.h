@@ -76,6 +76,7 @@ struct t4_session {
     const struct script_module *module;
     const struct script_item *item; /* NULL: it only compiles */
     bool brief;
+    bool is_conditional; /* the call has if_revision, so all its reads are recorded */
 
     struct t4_session *next; /* [runtime.lock] */
     uint64_t began_ns;
@@ -182,6 +183,10 @@ enum etcd_error run_compile(struct t4_session *s);
 enum etcd_error run_item(struct t4_session *s, struct t4_run *run);
 
 /* manage.c */
+/* Checks the request's if_version. */
+enum etcd_error manage_check_version(struct script_work *w,
+                                     const struct script_request *r,
+                                     const struct script_module *m);
 /* Checks the dry run of a call, and makes w->draft if the request has a source. */
 enum etcd_error manage_prepare_dry_run(struct script_work *w,
                                        const struct script_request *r);

@@ -196,6 +196,10 @@ txn_changed_since(struct txn *t, struct t4_slice key, struct t4_slice range_end,
     struct key_range k;
     t4_status status;
 
+    if (revision < t->compacted) {
+        *changed = true;
+        return ETCD_OK;
+    }
     if (range_is_single(range_end)) {
         struct version v; /* a tombstone sets the stamp, too */
         bool live;

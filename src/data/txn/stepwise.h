@@ -42,7 +42,7 @@ void txn_credit_triggers(struct txn *t, size_t n);
 /* Undoes all but the first n writes. */
 void txn_roll_back(struct txn *t, size_t n);
 
-/* Was a key of the range put or deleted after `revision`, which is not compacted? */
+/* Was a key of the range put or deleted after `revision`?  Yes, if that is compacted. */
 enum etcd_error txn_changed_since(struct txn *t, struct t4_slice key,
                                   struct t4_slice range_end, int64_t revision,
                                   bool *changed);

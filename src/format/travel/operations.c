@@ -23,7 +23,7 @@ const struct travel_operation travel_operations[] = {
     [TRAVEL_RESTORE] = {"Restore", LANE_CHANGES, OPEN_TO_WRITERS, .writes = true, .origin = "restore",
         .takes = CHANGES_KEYS | WITH_DELETED_ONLY | WITH_IF_REVISION},
     [TRAVEL_UNDO] = {"Undo", LANE_CHANGES, OPEN_TO_WRITERS, .writes = true, .origin = "undo",
-        .takes = CHANGES_KEYS | WITH_DELETED_ONLY | WITH_FILTERS},
+        .takes = CHANGES_KEYS | WITH_DELETED_ONLY | WITH_FILTERS | WITH_IF_REVISION},
     [TRAVEL_MERGE] = {"Merge", LANE_CHANGES, OPEN_TO_ROOT, .writes = true, .origin = "merge",
         .takes = CHANGES_KEYS | WITH_IF_REVISION | WITH_STORE},
     [TRAVEL_APPLY] = {"Apply", LANE_CHANGES, OPEN_TO_WRITERS, .writes = true, .origin = "apply",
