@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Changes users and roles. What can be reversed offers Undo, and the rest asks first.
 
-import { announceChange, ESCAPE_HINT } from "./actions.js";
+import { announceChange } from "./actions.js";
 import { del, Problem, post, put, request } from "./api.js";
-import { plain, unescaped } from "./bytes.js";
+import { ESCAPE_HINT, plain, unescaped } from "./bytes.js";
 import { h } from "./dom.js";
 import { count } from "./format.js";
 import { logInAfter, me, where } from "./session.js";

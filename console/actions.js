@@ -1,18 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 // The writes that several pages offer. Each change of keys comes with an Undo.
 
-import { asOf, del, get, keyPath, optional, post, previous, put } from "./api.js";
-import { escaped, plain, toBinary, unescaped } from "./bytes.js";
-import { download, fill, h } from "./dom.js";
+import { asOf, get, keyPath, optional, post, previous, put, request } from "./api.js";
+import { ESCAPE_HINT, escaped, plain, toBytes, unescaped } from "./bytes.js";
+import { consent } from "./consent.js";
+import { diff } from "./diff.js";
+import { download, h } from "./dom.js";
 import { draftOf } from "./drafts.js";
-import { count, labelOf, num, selectionName } from "./format.js";
-import { accepting, kubectlTools, PLAN_QUERY, planPreview } from "./plan.js";
-import { momentName, resolve } from "./revisions.js";
+import { editor } from "./editor.js";
+import { count, labelOf, num, selectionName, userOf } from "./format.js";
+import { DECODE, decodeError, maskable, textOf } from "./objects.js";
+import { accepting, effectList, kubectlTools, LEGEND, PLAN_QUERY, planPreview } from "./plan.js";
+import { momentName, originsOf, readKey, resolve } from "./revisions.js";
 import { go, href, keyQuery } from "./router.js";
 import { mayWrite, me, server, where } from "./session.js";
 import { ask, button, choice, code, field, select, toast } from "./ui.js";
 
-export const ESCAPE_HINT = "Write \\xNN for any byte, and \\\\ for a backslash.";
 export const ifMatch = version => (version ? { "If-Match": `"${version}"` } : { "If-None-Match": "*" });
 
 export async function copy(text, message = "Copied.") {
@@ -54,12 +57,6 @@ const scopeOf = ({ keys, prefix, object, namespace }) => [
 ];
 export const planOf = (path, body, dryRun) =>
   post(path, body, dryRun ? { ...PLAN_QUERY, dry_run: true } : { limit: 1, preview: 0 });
-const previewOf = (plan, request) => [
-  planPreview(plan, (key, query) =>
-    post("/keys:restore", { keys: [key], to_rev: plan.source_revision }, { ...query, dry_run: true }),
-  ),
-  kubectlTools(plan, (body, query) => post("/keys:restore", { ...request, ...body }, query)),
-];
 
 export function report(verb, plan, target) {
   if (!plan.revision)
@@ -100,7 +97,7 @@ export function offerUndo(message, target, revision, plan) {
   );
 }
 
-export function effectsOf(plan, target) {
+function effectsOf(plan, target) {
   const effects = [
     plan.writes && `writes ${count(plan.writes, "value")}`,
     plan.deletes && `deletes ${count(plan.deletes, "key")}`,
@@ -115,73 +112,73 @@ export function effectsOf(plan, target) {
   ];
 }
 
-export async function restore(target, moment) {
-  const send = (more, dryRun) => planOf("/keys:restore", { ...target, to_rev: moment.revision, ...more }, dryRun);
-  const plans = { all: await send({}, true) };
-  if (!plans.all.count) return report("Restored", plans.all, target);
-  // An object can have warnings, so it always gets a preview.
-  if (target.keys?.length === 1 && !plans.all.items[0]?.object) return report("Restored", await send(), target);
-  plans.deleted = (plans.all.count > 1 && (await optional(send({ deleted_only: true }, true)))) || {};
-  const preview = h("div", {}, previewOf(plans.all, { ...target, to_rev: moment.revision }));
-  let mode = "all";
-  const text = h("span", {}, effectsOf(plans.all, target));
-  const modes = [
-    ["all", `All ${count(plans.all.count, "key")}`],
-    ["deleted", `Only the ${count(plans.deleted.count, "deleted key")}`],
-  ];
-  function choose(chosen) {
-    mode = chosen;
-    fill(text, effectsOf(plans[mode], target));
-    fill(preview, previewOf(plans[mode], { ...target, to_rev: moment.revision, deleted_only: mode === "deleted" }));
-  }
-  ask({
-    heading: `Restore keys to ${momentName(moment)}?`,
-    text,
-    fields: [
-      plans.deleted.count > 0 &&
-        plans.deleted.count < plans.all.count &&
-        choice("Keys to restore", modes, mode, choose),
-      preview,
+// What consent() needs of a restore or an undo: `plan` is the dry run of `body` at `path`.
+export function planned({ path, body, plan, target, verb, text = effectsOf(plan, target), controls }) {
+  const { prefix, object, namespace, ...unscoped } = body;
+  const source = path === "/undo" ? unscoped : { to_rev: plan.source_revision };
+  const reread = (key, query) => post(path, { ...source, keys: [key] }, { ...query, dry_run: true });
+  const write = async () =>
+    report(verb, await planOf(path, { ...body, if_rev: plan.target_revision, ...accepting(plan) }), target);
+  return {
+    body: [
+      h("p", {}, text),
+      controls,
+      !plan.whole && plan.items.length > 0 && planPreview(plan, reread),
+      kubectlTools(plan, (more, query) => post(path, { ...body, ...more }, query)),
     ],
-    action: "Restore",
-    submit: async () =>
-      report(
-        "Restored",
-        await send({
-          deleted_only: mode === "deleted",
-          if_rev: plans[mode].target_revision,
-          ...accepting(plans[mode]),
-        }),
-        target,
-      ),
-  });
+    warning: plan.whole && "This restores the whole database.",
+    write: (plan.count > 0 || plan.whole) && write,
+  };
+}
+
+export function restore(target, moment) {
+  const path = "/keys:restore";
+  const request = { ...target, to_rev: moment.revision };
+  let mode = "all";
+  async function preview(refresh) {
+    const all = await planOf(path, request, true);
+    const deleted = all.count > 1 && (await optional(planOf(path, { ...request, deleted_only: true }, true)));
+    const hasChoice = deleted?.count > 0 && deleted.count < all.count;
+    const modes = hasChoice && [
+      ["all", `All ${count(all.count, "key")}`],
+      ["deleted", `Only the ${count(deleted.count, "deleted key")}`],
+    ];
+    function choose(chosen) {
+      mode = chosen;
+      refresh();
+    }
+    // The user's choice must not widen by itself.
+    const onlyDeleted = mode === "deleted";
+    const body = { ...request, deleted_only: onlyDeleted };
+    const plan = onlyDeleted ? deleted || (await planOf(path, body, true)) : all;
+    const controls = modes && choice("Keys to restore", modes, mode, choose);
+    return {
+      ...planned({ path, body, plan, target, verb: "Restored", controls }),
+      action: plan.deletes > 0 && !plan.writes ? `Delete ${count(plan.deletes, "key")}` : "Restore",
+    };
+  }
+  const what = target.keys?.length === 1 ? "this key" : "keys";
+  return consent({ heading: `Restore ${what} to ${momentName(moment)}?`, action: "Restore", preview });
 }
 
 // Without a moment, the server goes back to before the deletion began.
-async function bringBack(object) {
+function bringBack(object) {
+  const path = "/keys:restore";
   const { kind, group, namespace, name } = object;
   const target = object.is_namespace
     ? { namespace: name }
     : { object: `${kind}${group ? `.${group}` : ""}/${name}`, namespace };
-  const plan = await planOf("/keys:restore", target, true);
-  if (!plan.count) return report("Restored", plan, target);
-  const moment = (await optional(resolve(plan.source_revision))) ?? { revision: plan.source_revision };
-  ask({
-    heading: `Bring back ${labelOf(object)}?`,
-    text: [
+  async function preview() {
+    const plan = await planOf(path, target, true);
+    const moment = (await optional(resolve(plan.source_revision))) ?? { revision: plan.source_revision };
+    const text = [
       `It comes back as it was at ${momentName(moment)}, before its deletion began. This writes ${count(plan.count, "object")} to `,
       h("b", {}, where()),
       `.${skippedNote(plan)}`,
-    ],
-    fields: previewOf(plan, target),
-    action: "Bring back",
-    submit: async () =>
-      report(
-        "Brought back",
-        await planOf("/keys:restore", { ...target, if_rev: plan.target_revision, ...accepting(plan) }),
-        target,
-      ),
-  });
+    ];
+    return planned({ path, body: target, plan, target, verb: "Brought back", text: plan.count ? text : undefined });
+  }
+  return consent({ heading: `Bring back ${labelOf(object)}?`, action: "Bring back", preview });
 }
 
 export const bringBackButton = ({ key, object }, kind) =>
@@ -194,7 +191,7 @@ export const downloadButton = (item, moment) =>
   button("Download", async () => {
     const { key, value, mod_revision } = "value" in item ? item : await get(keyPath(item.key), asOf(moment));
     download(`${moment ? `r${mod_revision}-` : ""}${plain(key.split("/").findLast(Boolean) ?? "value")}`, [
-      Uint8Array.from(toBinary(value), c => c.charCodeAt(0)),
+      toBytes(value),
     ]);
   });
 
@@ -229,31 +226,77 @@ export async function createBranch(moment) {
 export const branchButton = (moment, kind, text = "Branch from here") =>
   me.admin && button(text, () => createBranch(moment), kind);
 
-export async function deleteKey({ key, mod_revision }) {
-  const { revision } = await del(keyPath(key), ifMatch(mod_revision));
-  offerUndo(["Deleted ", code(key), ` in ${where()}.`], { keys: [key] }, revision);
+// Says who has written the key since the user saw it at revision `seen`.
+async function interference(key, now, seen) {
+  if (now?.mod_revision === seen) return "";
+  if (!now) return "Somebody has deleted this key in the meantime.";
+  const [origin] = await originsOf({ key }, [now.mod_revision]);
+  return `${origin?.user ? userOf(origin) : "Somebody"} has changed this key in the meantime.`;
+}
+
+// Replaces a key's value or, without `value`, deletes it. check(stored) may return a warning.
+export function changeKey({ key, value, seen, check, done }) {
+  const deletes = value === undefined;
+  const send = (now, options) =>
+    request(deletes ? "DELETE" : "PUT", keyPath(key), {
+      body: deletes ? undefined : new Blob([toBytes(value)]),
+      headers: options.headers,
+      query: { keep_lease: !deletes && Boolean(now?.lease), ...options.query },
+    });
+
+  async function write(now) {
+    const { revision } = await send(now, { headers: ifMatch(now?.mod_revision) });
+    done?.();
+    const message = deletes ? ["Deleted ", code(key), ` in ${where()}.`] : `Saved as revision ${revision}.`;
+    offerUndo(message, { keys: [key] }, revision);
+  }
+
+  async function preview() {
+    const read = query => readKey(key, null, null, deletes && { ...DECODE, ...query });
+    const now = await read();
+    const warning = await interference(key, now, seen);
+    if (deletes && !now) return { warning };
+    const { failure, effects } = await send(now, { query: { dry_run: true } });
+    if (failure) return { warning: `A trigger does not let this through: ${plain(failure)}` };
+    const own = effects.find(e => e.key === key) ?? { value };
+    const others = effects.filter(e => e !== own);
+    const compare = item => (item && textOf(item) === undefined && decodeError(item)) || diff(textOf(item), own.value);
+    return {
+      body: [
+        h("p", {}, code(key), " in ", h("b", {}, where()), ". ", !deletes && h("span.minor", {}, LEGEND)),
+        own.value !== value && h("p", {}, h("b", {}, "A trigger changes what is stored.")),
+        now ? maskable(now, read, compare) : compare(now),
+        others.length > 0 && [h("h3", {}, `Triggers also write ${count(others.length, "key")}`), effectList(others)],
+      ],
+      warning: [warning, check?.(now)].filter(Boolean).join(" "),
+      action: deletes ? "Delete key" : warning ? "Overwrite with mine" : check?.(now) ? "Save anyway" : "Save value",
+      write: () => write(now),
+    };
+  }
+  return consent({ heading: deletes ? "Delete this key?" : "Save this value?", action: "Save value", preview });
 }
 
 export function createKey(prefix = "") {
   const draft = draftOf("the new key", () => createKey(prefix));
-  const typed = draft.get() ?? { name: escaped(prefix) };
-  function oninput({ target }) {
-    const state = Object.fromEntries(new FormData(target.form));
-    if (state.value) draft.keep(state, target);
+  const typed = draft.get() ?? { name: escaped(prefix), value: "" };
+  const name = field("Key", "name", typed.name, { required: true, oninput: onchange });
+  const value = editor({ value: typed.value, label: "Value", onchange, onsave: () => value.area.form.requestSubmit() });
+  function onchange() {
+    if (value.text()) draft.keep({ name: name.lastChild.value, value: value.text() }, value.area);
     else draft.drop();
   }
   ask({
     heading: "New key",
-    text: `A key can hold any bytes. ${ESCAPE_HINT}`,
     fields: [
-      field("Key", "name", typed.name, { required: true, oninput }),
-      field("Value", "value", typed.value, { rows: 6, oninput }),
+      name,
+      h("p.minor", {}, ESCAPE_HINT.replace("Write", "In the key's name, write")),
+      h("div.field", {}, h("span", { "aria-hidden": "true" }, "Value"), value.el),
     ],
     action: "Create key",
     cancel: draft.discard,
-    async submit({ name, value }) {
-      const key = unescaped(name);
-      const { revision } = await put(keyPath(key), { value }, ifMatch(null));
+    async submit(form) {
+      const key = unescaped(form.name);
+      const { revision } = await put(keyPath(key), new Blob([toBytes(value.text())]), ifMatch(null));
       draft.drop();
       go("keys", keyQuery(key));
       offerUndo("Created.", { keys: [key] }, revision);

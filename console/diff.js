@@ -1,85 +1,165 @@
 // SPDX-License-Identifier: Apache-2.0
-// Compares two values line by line, and marks what changed within a line.
+// Shows the changed lines of any two values, and marks what changed within them.
 
-import { plainLines } from "./bytes.js";
-import { h } from "./dom.js";
+import { commonEnds, hunksOf } from "./align.js";
+import { plainLines, toBinary } from "./bytes.js";
+import { fill, h } from "./dom.js";
 import { count } from "./format.js";
-import { hexDump, indented, isBinary } from "./value.js";
+import { DUMP_BYTES, hexLine, indented, isBinary, isJson } from "./value.js";
 
 export const SIGN = { created: "+", updated: "~", deleted: "−" };
-const CONTEXT = 3; // lines
-const MAX_ROWS = 2000;
+const CONTEXT = 3; // rows
+const FIRST = 40; // changes, and rows on each side of a change, that are shown at once
+const LONG_LINE = 400; // characters
 
-const signed = (sign, lines) => lines.map(line => [sign, line]);
-
-// The lengths of the common start and end of two strings or arrays.
-function commonEnds(a, b) {
-  const most = Math.min(a.length, b.length);
-  let start = 0;
-  let end = 0;
-  while (start < most && a[start] === b[start]) start++;
-  while (start + end < most && a.at(-1 - end) === b.at(-1 - end)) end++;
-  return [start, end];
-}
-
-// Follows the longest common subsequence, unless its table would be too large.
-function editScript(a, b) {
-  if ((a.length + 1) * (b.length + 50) > 4e6) return [...signed("−", a), ...signed("+", b)];
-  const best = Array.from({ length: a.length + 1 }, () => new Uint32Array(b.length + 1));
-  for (let i = a.length - 1; i >= 0; i--)
-    for (let j = b.length - 1; j >= 0; j--)
-      best[i][j] = a[i] === b[j] ? best[i + 1][j + 1] + 1 : Math.max(best[i + 1][j], best[i][j + 1]);
-  const out = [];
-  for (let i = 0, j = 0; i < a.length || j < b.length;) {
-    if (a[i] === b[j]) {
-      out.push([" ", a[i++]]);
-      j++;
-    } else if (i < a.length && (j === b.length || best[i + 1][j] >= best[i][j + 1])) out.push(["−", a[i++]]);
-    else out.push(["+", b[j++]]);
+// Cuts where the preceding characters have the highest hash. Cuts at fixed distances would all move after an insertion.
+function piecesOf(text, least, most) {
+  const pieces = [];
+  for (let start = 0; start < text.length; start += pieces.at(-1).length) {
+    let [cut, best] = [text.length, Number.NEGATIVE_INFINITY];
+    for (let i = start + least; i <= start + most && start + most < text.length; i++) {
+      let hash = 0;
+      for (let k = i - 4; k < i; k++) hash = Math.imul(hash + text.charCodeAt(k), 0x9e3779b1);
+      if (hash <= best || text.codePointAt(i - 1) > 0xffff) continue;
+      cut = i;
+      best = hash;
+    }
+    pieces.push(text.slice(start, cut));
   }
-  return out;
+  return pieces;
 }
 
-function compare(a, b) {
-  const [start, end] = commonEnds(a, b);
-  const middle = editScript(a.slice(start, a.length - end), b.slice(start, b.length - end));
-  return [...signed(" ", a.slice(0, start)), ...middle, ...signed(" ", a.slice(a.length - end))];
+// A row ends with a newline if its line goes on in the next row.
+function textRows(text) {
+  const lines = text.split("\n");
+  const cut = line => piecesOf(line, 60, 160).map((piece, i, all) => (i + 1 < all.length ? `${piece}\n` : piece));
+  const isLong = line => line.length > LONG_LINE;
+  return lines.some(isLong) ? lines.flatMap(line => (isLong(line) ? cut(line) : line)) : lines;
 }
 
+function sideOf(rows) {
+  const starts = new Int32Array(rows.length + 1);
+  for (let i = 0; i < rows.length; i++) starts[i + 1] = starts[i] + rows[i].length;
+  return { rows, starts };
+}
+
+// Marks the words between the common start and end. If there is little in common, a mark would not help.
 function markWords(text, other) {
-  let [start, end] = commonEnds(text, other);
+  const spell = part => plainLines(part).replace("\n", "…");
+  let [start, end] = commonEnds(text, other ?? "");
   while (start > 0 && /[\w\p{Cs}]/u.test(text[start - 1])) start--;
   while (end > 0 && /[\w\p{Cs}]/u.test(text.at(-end))) end--;
-  if (start + end < 2) return text;
-  return [text.slice(0, start), h("mark", {}, text.slice(start, text.length - end)), text.slice(text.length - end)];
+  const stop = text.length - end;
+  if (start + end < 2 || start === stop) return spell(text);
+  return [spell(text.slice(0, start)), h("mark", {}, spell(text.slice(start, stop))), spell(text.slice(stop))];
 }
 
-function row(lines, i) {
-  const [sign, text] = lines[i];
-  const minus = sign === "+" ? i - 1 : i;
-  const isPair = [-1, 0, 1, 2].map(n => lines[minus + n]?.[0] ?? " ").join("") === " −+ ";
-  const content = isPair ? markWords(text, lines[sign === "+" ? i - 1 : i + 1][1]) : text;
-  return h({ "+": "div.plus", "−": "div.minus" }[sign] ?? "div", { "data-sign": sign }, content || " ");
+// A comparison has two `sides` and their `hunks`. It can draw a row, and say how much a range of rows is.
+function compareText(values) {
+  const laidOut = values.every(value => value == null || isJson(value)) && values.map(json => json && indented(json));
+  const texts = laidOut && laidOut[0] !== laidOut[1] ? laidOut : values;
+  const sides = texts.map(text => ({ rows: text == null ? [] : textRows(text) }));
+  return {
+    sides,
+    hunks: hunksOf(sides[0].rows, sides[1].rows),
+    draw: (side, i, partner) => markWords(side.rows[i], partner),
+    size: (_side, from, to, what) => count(to - from, `${what} line`),
+  };
+}
+
+// Pieces find the changes. The rows are then those of a hex dump, with a break where a change begins or ends.
+function compareBytes(values) {
+  const [a, b] = values.map(value => toBinary(value ?? ""));
+  const [x, y] = [a, b].map(binary => sideOf(piecesOf(binary, 8, 24)));
+  const dumps = [a, b].map(binary => ({ binary, rows: [], at: 0 }));
+  function fillTo(dump, end) {
+    for (; dump.at < end; dump.at += dump.rows.at(-1).length)
+      dump.rows.push(dump.binary.slice(dump.at, Math.min(end, dump.at + DUMP_BYTES - (dump.at % DUMP_BYTES))));
+    return dump.rows.length;
+  }
+  const hunks = hunksOf(x.rows, y.rows).flatMap(c => {
+    const [from, to, start, end] = [x.starts[c.from], x.starts[c.to], y.starts[c.start], y.starts[c.end]];
+    const [head, tail] = commonEnds(a.slice(from, to), b.slice(start, end));
+    if (to - from === head && end - start === head) return []; // the same bytes in other pieces
+    const old = { from: fillTo(dumps[0], from + head), to: fillTo(dumps[0], to - tail) };
+    return { ...old, start: fillTo(dumps[1], start + head), end: fillTo(dumps[1], end - tail) };
+  });
+  for (const dump of dumps) fillTo(dump, dump.binary.length);
+  return {
+    sides: dumps.map(dump => sideOf(dump.rows)),
+    hunks,
+    draw: ({ rows, starts }, i) => hexLine(rows[i], starts[i], Math.max(a.length, b.length)),
+    size: ({ starts }, from, to, what) => count(starts[to] - starts[from], `${what} byte`),
+  };
+}
+
+// Draws the items in [from, to): `first` of them now, and the others on request.
+function paged(from, to, first, draw, describe) {
+  const more = h("button.link", { type: "button", onclick });
+  const cut = h("div.cut", {}, more);
+  function take(n) {
+    const end = to - from <= n + 2 ? to : from + n;
+    const items = Array.from({ length: end - from }, (_, i) => draw(from + i));
+    from = end;
+    fill(more, describe(from, to));
+    return items;
+  }
+  function onclick() {
+    cut.before(...take(Math.max(200, first)).flat(Infinity).filter(Boolean));
+    if (from < to) return;
+    cut.closest(".diff").focus({ preventScroll: true });
+    cut.remove();
+  }
+  return [take(first), from < to && cut];
+}
+
+function showHunks({ sides: [old, fresh], hunks, draw, size }) {
+  const row = (sign, side, i, partner) =>
+    h({ "+": "div.plus", "−": "div.minus" }[sign] ?? "div", { "data-sign": sign }, draw(side, i, partner));
+
+  // Lines have partners if there are as many on each side.
+  function changed(sign, [side, from, to], [other, start, end]) {
+    const partner = i => (to - from === end - start ? other.rows[start + i - from] : null);
+    const what = sign === "+" ? "more added" : "more removed";
+    return paged(
+      from,
+      to,
+      FIRST,
+      i => row(sign, side, i, partner(i)),
+      (i, k) => size(side, i, k, what),
+    );
+  }
+
+  // The unchanged rows before hunk n.
+  function gap(n) {
+    const [from, to] = [hunks[n - 1]?.end ?? 0, hunks[n]?.start ?? fresh.rows.length];
+    const last = n < hunks.length ? Math.max(from, to - CONTEXT) : to;
+    const some = (start, end, first) =>
+      paged(
+        start,
+        end,
+        first,
+        i => row(" ", fresh, i),
+        (i, k) => size(fresh, i, k, "unchanged"),
+      );
+    return [some(from, last, n > 0 ? CONTEXT : 0), some(last, to, CONTEXT)];
+  }
+
+  function hunk(n) {
+    const { from, to, start, end } = hunks[n];
+    const removed = [old, from, to];
+    const added = [fresh, start, end];
+    return [gap(n), changed("−", removed, added), changed("+", added, removed), n + 1 === hunks.length && gap(n + 1)];
+  }
+  return paged(0, hunks.length, FIRST, hunk, (from, to) => count(to - from, "more change"));
 }
 
 // A value is null or undefined if the key did not exist.
 export function diff(before, after) {
   if (before === after) return h("p.none", {}, "The value is the same.");
-  const binary = [before, after].some(value => value && isBinary(value));
-  const split = value => (value == null ? [] : (binary ? hexDump(value) : plainLines(indented(value))).split("\n"));
-  const lines = compare(split(before), split(after));
-  const isChange = ([sign]) => sign !== " ";
-  if (!lines.some(isChange))
-    return h("p.none", {}, binary ? "The values differ after the first 4 KiB." : "Only whitespace or escapes differ.");
-  const rows = [];
-  let next = 0;
-  const skipTo = (i, what) => i > next && rows.push(h("div.cut", {}, count(i - next, what)));
-  for (let i = 0; i < lines.length && rows.length < MAX_ROWS; i++) {
-    if (!lines.slice(Math.max(0, i - CONTEXT), i + CONTEXT + 1).some(isChange)) continue;
-    skipTo(i, "unchanged line");
-    rows.push(row(lines, i));
-    next = i + 1;
-  }
-  skipTo(lines.length, rows.length < MAX_ROWS ? "unchanged line" : "more line");
-  return h("div.diff", { tabindex: 0, role: "group", "aria-label": "Difference" }, rows);
+  const present = [before, after].filter(value => value != null);
+  if (!present.some(Boolean)) return h("p.none", {}, "The value is empty.");
+  const isDump = present.some(isBinary);
+  const rows = showHunks((isDump ? compareBytes : compareText)([before, after]));
+  return h(isDump ? "div.diff.dump" : "div.diff", { tabindex: 0, role: "group", "aria-label": "Difference" }, rows);
 }

@@ -1,106 +1,135 @@
 // SPDX-License-Identifier: Apache-2.0
-// Edits a script module. A save fails if somebody else has saved another version meanwhile.
+// Edits any bytes: a value, or a script. Browsers are slow with a long text in a field, so it shows one part at a time.
 
-import { ifMatch } from "./actions.js";
-import { get, request } from "./api.js";
-import { isUtf8, plain } from "./bytes.js";
-import { diff } from "./diff.js";
+import { commonEnds } from "./align.js";
+import { binaryOf, ESCAPE_HINT, escapedLines, fromBinary, plainLines, unescaped } from "./bytes.js";
 import { fill, h } from "./dom.js";
-import { draftOf } from "./drafts.js";
-import { go, route } from "./router.js";
-import { button, errorBox, toast, toolbar } from "./ui.js";
-import { highlight } from "./value.js";
+import { count } from "./format.js";
+import { button, searchBox } from "./ui.js";
+import { highlight, isBinary, partsOf } from "./value.js";
 
-const LUA_COLORS =
-  /(?<comment>--.*|^#!.*)|(?<string>"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')|\b(?<word>and|break|do|else|elseif|end|false|for|function|if|in|local|nil|not|or|repeat|return|then|true|until|while)\b/g;
+// A field would silently change these.
+const needsEscapes = text => isBinary(text) || text.includes("\r");
+const linesIn = text => text.split("\n").length - 1;
 
-export const modulePath = name => `/scripts/${encodeURIComponent(name)}`;
-
-export const warningList = (warnings = []) =>
-  warnings.map(text => h("p", {}, h("b.bad", {}, "Warning: "), plain(text)));
-
-// A new module has neither a name nor a version.
-export function editor(module, onsaved) {
-  if (!isUtf8(module.source)) return h("p.none", {}, "This source is not UTF-8. Use t4 script to change it.");
-  const reopen = () => (isShown() ? onsaved(module.name) : go("scripts", { s: module.name, new: !module.name && 1 }));
-  const isShown = () => module.name && route().page === "scripts";
-  const draft = draftOf(module.name ? `the module ${module.name}` : "the new module", reopen);
-  const start = draft.get() ?? module; // with the version that the edit started from
-  const colored = h("pre", { "aria-hidden": "true" });
-  const state = h("span.minor");
-  const outcome = h("div.effects", { role: "status" });
-  const saveButton = button("Save", () => send(start.version), "primary");
+// With `colors`, a pattern for highlight(), it has line numbers. onchange() follows each edit; Ctrl+Enter calls onsave().
+export function editor({ value, label, colors, onchange, onsave }) {
+  let parts = [];
+  let index = 0;
+  let shownText = ""; // what show() put into the field
+  let coloredLines = [];
   const area = h("textarea", {
-    value: start.source,
     spellcheck: "false",
     autocapitalize: "none",
-    "aria-label": "Source",
-    oninput: redraw,
-    onkeydown: e => e.key === "Enter" && (e.ctrlKey || e.metaKey) && saveButton.click(),
+    "aria-label": label,
+    oninput: read,
+    onkeydown(e) {
+      if (e.key !== "Enter" || !(e.ctrlKey || e.metaKey)) return;
+      e.preventDefault();
+      if (!e.repeat) onsave();
+    },
   });
+  const colored = colors && h("pre", { "aria-hidden": "true" });
+  // The box says how to read the text. What the user has not touched yet keeps its bytes, and is spelled anew.
+  const escapes = h("input", { type: "checkbox", onchange: () => (area.value === shownText ? show(index) : read()) });
+  const hint = h("span.minor");
+  const file = h("input", { type: "file", hidden: true, onchange: loadFile });
+  const place = h("span", { role: "status" });
+  const query = searchBox("Find in all parts", { onkeydown: findOnEnter });
+  const step = by => () => show((index + by + parts.length) % parts.length);
+  const pager = h("p.tools.pager", {}, place, button("Previous part", step(-1)), button("Next part", step(1)), query);
+  const spell = text => (escapes.checked ? escapedLines(text) : text);
+  const text = () => parts.join("");
 
-  function redraw() {
-    const isChanged = area.value !== module.source.replace(/\r\n?/g, "\n");
-    if (isChanged) draft.keep({ source: area.value, version: start.version }, area);
-    else draft.drop();
-    fill(state, isChanged && ["Unsaved changes. ", button("Discard changes", discard, "link")]);
-    fill(
-      colored,
-      area.value.split("\n").map(line => h("div", {}, highlight(line, LUA_COLORS))),
-    );
+  function draw() {
+    fill(hint, escapes.checked ? ESCAPE_HINT : "The text is stored exactly as typed.");
+    if (!colored) return;
+    const lines = area.value.split("\n");
+    const [start, end] = commonEnds(coloredLines, lines);
+    for (let n = coloredLines.length - start - end; n > 0; n--) colored.children[start].remove();
+    const next = colored.children[start] ?? null;
+    for (const line of lines.slice(start, lines.length - end))
+      colored.insertBefore(h("div", {}, highlight(line, colors)), next);
+    coloredLines = lines;
   }
 
-  function discard() {
-    draft.discard();
-    onsaved(module.name);
+  function read() {
+    parts[index] = escapes.checked ? unescaped(area.value) : area.value;
+    draw();
+    onchange();
   }
 
-  async function conflict(name) {
-    const current = await get(modulePath(name)).catch(e => (e.status === 404 ? {} : Promise.reject(e)));
-    const heading = current.version
-      ? `The server has version ${current.version} of ${name}`
-      : `Somebody has removed ${name}`;
-    return [
-      errorBox({
-        status: 412,
-        title: heading,
-        detail: "Nothing was saved. Below, − is the server's source and + is yours.",
-      }),
-      diff(current.source, area.value),
-      toolbar(button("Overwrite with mine", () => send(current.version))),
-    ];
+  function show(i) {
+    index = i;
+    escapes.disabled = needsEscapes(parts[i]);
+    escapes.checked ||= escapes.disabled;
+    area.value = shownText = spell(parts[i]);
+    area.setSelectionRange(0, 0);
+    area.scrollTop = 0;
+    pager.hidden = parts.length === 1;
+    fill(place, `Part ${i + 1} of ${parts.length}`);
+    colored?.style.setProperty("--first", linesIn(parts.slice(0, i).join("")));
+    draw();
   }
 
-  async function send(version, dryRun) {
-    const name = module.name ?? /^#!.*\bname=(\S+)/.exec(area.value)?.[1] ?? "unnamed";
-    try {
-      const saved = await request("PUT", modulePath(name), {
-        body: { source: area.value },
-        headers: ifMatch(version),
-        query: { dry_run: dryRun },
-      });
-      if (dryRun)
-        return fill(
-          outcome,
-          h("p", {}, h("b.good", {}, "The module loads."), " Nothing was saved."),
-          warningList(saved.warnings),
-        );
-      toast(saved.unchanged ? "The source has not changed." : `Saved ${name} as version ${saved.version}.`);
-      draft.drop();
-      if (area.isConnected) onsaved(name, saved.warnings);
-    } catch (e) {
-      fill(outcome, e.status === 412 ? await conflict(name) : errorBox(e));
-    }
+  function load(bytes) {
+    parts = partsOf(bytes, 3000, isBinary(bytes) ? 8192 : 65536);
+    escapes.checked = needsEscapes(bytes) || plainLines(bytes) !== bytes;
+    show(0);
   }
 
-  redraw();
-  return [
-    h("div.editor", {}, colored, area),
-    toolbar(
-      saveButton,
-      button("Check", () => send(start.version, true)),
-      state,
-    ),
-    outcome,
-  ];
+  async function loadFile() {
+    load(fromBinary(binaryOf(new Uint8Array(await file.files[0].arrayBuffer()))));
+    file.value = "";
+    onchange();
+  }
+
+  // Selects this range of the whole text, as far as it is in one part.
+  function select(offset, length) {
+    let i = 0;
+    for (; i + 1 < parts.length && offset >= parts[i].length; i++) offset -= parts[i].length;
+    show(i);
+    const [start, end] = [offset, offset + length].map(n => spell(parts[i].slice(0, n)).length);
+    // Browsers do not scroll to a selection, so measure the text before it.
+    area.value = shownText.slice(0, start);
+    const top = area.scrollHeight > area.clientHeight ? area.scrollHeight - area.clientHeight / 2 : 0;
+    area.value = shownText;
+    area.focus({ preventScroll: true });
+    area.setSelectionRange(start, end);
+    area.scrollTop = top;
+    (colored?.children[linesIn(shownText.slice(0, start))] ?? area).scrollIntoView({ block: "nearest" });
+  }
+
+  let found = -1;
+  function findOnEnter(e) {
+    if (e.key !== "Enter") return;
+    e.preventDefault(); // or it would submit a dialog, or replace the selection
+    const wanted = escapes.checked ? unescaped(query.value) : query.value;
+    const all = text();
+    found = all.includes(wanted, found + 1) ? all.indexOf(wanted, found + 1) : all.indexOf(wanted);
+    if (found >= 0 && wanted) select(found, wanted.length);
+    else fill(place, `Not found in ${count(parts.length, "part")}`);
+  }
+
+  load(value);
+  const options = h(
+    "p.options",
+    { hidden: Boolean(colors) && !escapes.checked },
+    h("label", {}, escapes, " Escapes"),
+    hint,
+    button("Load a file", () => file.click(), "link"),
+    file,
+  );
+  return {
+    el: h("div", {}, pager, h(colors ? "div.editor" : "div.edit", {}, colored, area), options),
+    area,
+    text,
+    goToLine(n) {
+      const lines = text().split("\n");
+      select(
+        lines.slice(0, n - 1).reduce((offset, line) => offset + line.length + 1, 0),
+        lines[n - 1]?.length ?? 0,
+      );
+    },
+  };
 }

@@ -33,7 +33,8 @@ const OPEN_CHECKS = ["no_auth", "open_access", "catalog_open"];
 
 function findingItem(f, isFirst, checked, isLinked) {
   const text = plain(f.text).replace(" %", "\u00a0%");
-  const remedy = OPEN_CHECKS.includes(f.check) && !server.standby && ["Turn authentication on in ", link("Access", "access"), "."];
+  const remedy = OPEN_CHECKS.includes(f.check) &&
+    !server.standby && ["Turn authentication on in ", link("Access", "access"), "."];
   return h(
     "div.finding",
     {},

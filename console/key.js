@@ -1,35 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 // One key: its value, its history and its editor.
 
-import {
-  branchButton,
-  bringBackButton,
-  copy,
-  deleteKey,
-  downloadButton,
-  ESCAPE_HINT,
-  ifMatch,
-  offerUndo,
-  restore,
-} from "./actions.js";
-import { asOf, get, keyPath, optional, previous, request } from "./api.js";
-import { escaped, escapedLines, plain, plainLines, unescaped } from "./bytes.js";
+import { branchButton, bringBackButton, changeKey, copy, downloadButton, restore } from "./actions.js";
+import { get, keyPath, optional, previous } from "./api.js";
+import { escaped, plain } from "./bytes.js";
 import { diff } from "./diff.js";
 import { $, fill, h } from "./dom.js";
 import { draftOf } from "./drafts.js";
-import { ago, author, bytes, num, timeTag, userOf } from "./format.js";
+import { editor } from "./editor.js";
+import { ago, author, bytes, num, timeTag } from "./format.js";
 import { changeBody, DECODE, decodeError, fieldsText, maskable, objectTitle, textOf } from "./objects.js";
-import { originsOf, resolve, routineNote } from "./revisions.js";
+import { originsOf, readKey, resolve, routineNote } from "./revisions.js";
 import { go, href, keyQuery, set } from "./router.js";
 import { mayWrite, prefixAround } from "./session.js";
-import { ask, button, empty, errorBox, facts, keyTitle, link, load, toolbar } from "./ui.js";
+import { button, empty, facts, follow, keyTitle, link, live, load, toolbar } from "./ui.js";
 import { kindOf, showValue, showYaml } from "./value.js";
 
 const HISTORY_PAGE = 100;
 
-// Returns null if the key does not exist at that moment.
-const readKey = (key, moment, signal, query) =>
-  get(keyPath(key), { ...asOf(moment), ...query }, signal).catch(e => (e.status === 404 ? null : Promise.reject(e)));
+// The revision of the present value, or undefined. This spares the views from reading a large value again and again.
+const revisionOf = async (key, signal) => (await readKey(key, null, signal, { keys_only: true }))?.mod_revision;
 
 // Reads a key at two revisions, and its changed fields if both values are objects.
 export async function readChange(key, from, to, signal, more) {
@@ -65,43 +55,45 @@ const restoreButton = (key, moment, text = "Restore this value") =>
 
 // The details arrive later, because the log may be in a slow or unreachable bucket.
 function details(item, q, signal) {
-  const show = ([origin, lease]) =>
+  const kind = "value" in item && `, ${kindOf(item.value)}`;
+  const show = ({ origin, age, lease }) =>
     facts(
       ["Revision", item.mod_revision],
       ["Version", num(item.version)],
-      ["Size", bytes(item.size), "value" in item && `, ${kindOf(item.value)}`],
+      ["Size", bytes(item.size), kind],
       item.lease && ["Lease", item.lease, lease && `, ${lease.left} s left`],
-      origin && ["Written", timeTag(origin.time), `, ${ago(origin.time)}`],
+      origin && ["Written", timeTag(origin.time), `, ${age}`],
       origin?.via && ["By", author(origin)],
     );
-  const el = h("div", {}, show([]));
-  load(
-    el,
-    () =>
-      Promise.all([originOf(item, signal), item.lease && !q.at && optional(get(`/leases/${item.lease}`, {}, signal))]),
-    show,
-  );
+  let origin;
+  async function read() {
+    const lease = item.lease && !q.at && (await optional(get(`/leases/${item.lease}`, {}, signal)));
+    origin ??= await originOf(item, signal);
+    return { origin, age: origin && ago(origin.time), lease };
+  }
+  const el = h("div", {}, show({}));
+  live(el, read, show, { every: item.lease ? 2000 : 10000 });
   return el;
 }
 
 function valueTab(item, q, signal) {
+  const { key, mod_revision: seen } = item;
   const actions = q.at
     ? [
-        mayWrite(item.key) &&
-          button("Restore this value", async () => restore({ keys: [item.key] }, await resolve(q.at)), "primary"),
-        link("Compare with now", "changes", { from: q.at, prefix: q.prefix, key: item.key }, "button"),
+        link("Compare with now", "changes", { from: q.at, prefix: q.prefix, key }, "button"),
+        mayWrite(key) && button("Restore this value", async () => restore({ keys: [key] }, await resolve(q.at))),
       ]
-    : mayWrite(item.key) && [
+    : mayWrite(key) && [
         !item.object && link("Edit", "keys", { ...q, tab: "edit" }, "button"),
-        button("Delete", () => deleteKey(item)),
+        button("Delete", () => changeKey({ key, seen })),
       ];
   const reread = async secrets => (await readKey(item.key, q.at, signal, { ...DECODE, ...secrets })) ?? item;
   const [value, about] = [maskable(item, reread, showItem), details(item, q, signal)];
-  // An object is long, so its facts come first.
+  // The facts of a long value come first.
   return [
     objectTitle(item.object),
     toolbar(actions, downloadButton(item, q.at)),
-    item.object ? [about, value] : [value, about],
+    item.object || item.size > 2000 ? [about, value] : [value, about],
   ];
 }
 
@@ -144,8 +136,10 @@ function versionItem(v, isNewest, q, signal) {
       {
         open: q.v ? q.v === v.revision : isNewest,
         name: "version",
-        ontoggle: e =>
-          e.target.open && load(body, read, show, 3).then(() => e.target.scrollIntoView({ block: "nearest" })),
+        async ontoggle({ target }) {
+          if (target.open) await load(body, read, show, 3);
+          if (target.open && !isNewest) target.scrollIntoView({ block: "nearest" });
+        },
       },
       h(
         "summary",
@@ -159,25 +153,41 @@ function versionItem(v, isNewest, q, signal) {
   );
 }
 
-function historyTab(el, q, signal, token) {
-  const older = h("div");
-  const read = () => get(keyPath(q.key, "history"), { limit: HISTORY_PAGE, preview: 0, token, ...DECODE }, signal);
+const readHistory = (key, query, signal) =>
+  get(keyPath(key, "history"), { limit: HISTORY_PAGE, preview: 0, ...query }, signal);
+
+function historyTab(el, q, signal) {
+  let newest = null;
+  async function read() {
+    const page = await readHistory(q.key, DECODE, signal);
+    newest = page.items[0]?.revision;
+    return page;
+  }
+  // Only the log has the revision of a deletion.
+  const hasChanged = async () =>
+    newest !==
+    ((await revisionOf(q.key, signal)) ?? (await readHistory(q.key, { limit: 1 }, signal)).items[0]?.revision);
+  const reload = () => load(el, read, page => versionList(page, q, signal, true));
+  follow(el, reload, { hasChanged, isHeld: () => $("li + li [open], .older ol", el) });
+  reload();
+}
+
+function versionList({ items, next }, q, signal, isFirst) {
+  if (!items.length) return empty("No history", "The kept history has no write to this key.");
+  const older = h("div.older");
+  const readOlder = () => readHistory(q.key, { token: next, ...DECODE }, signal);
   const isShown = (v, i) => q.routine || !v.routine || i === 0 || v.revision === q.v;
-  const note = items => routineNote({ routine: items.length - items.filter(isShown).length }, q.routine);
-  return load(el, read, ({ items, next }) =>
-    items.length
-      ? [
-          !token && objectTitle(items[0].object),
-          h("p.note", {}, note(items)),
-          h(
-            "ol.versions",
-            {},
-            items.map((v, i) => isShown(v, i) && versionItem(v, !token && i === 0, q, signal)),
-          ),
-          next && fill(older, toolbar(button("Show older versions", () => historyTab(older, q, signal, next)))),
-        ]
-      : empty("No history", "The kept history has no write to this key."),
-  );
+  const showOlder = () => load(older, readOlder, page => versionList(page, q, signal));
+  return [
+    isFirst && objectTitle(items[0].object),
+    h("p.note", {}, routineNote({ routine: items.length - items.filter(isShown).length }, q.routine)),
+    h(
+      "ol.versions",
+      {},
+      items.map((v, i) => isShown(v, i) && versionItem(v, isFirst && i === 0, q, signal)),
+    ),
+    next && fill(older, toolbar(button("Show older versions", showOlder))),
+  ];
 }
 
 function jsonComplaint(text) {
@@ -195,34 +205,24 @@ const holdsJson = item =>
 
 const keyDraft = key => draftOf(`the key ${escaped(key)}`, () => go("keys", keyQuery(key, { tab: "edit" })));
 
-// A draft remembers the version that it started from, so Save still notices other writes.
-function editTab(stored, q) {
-  const draft = keyDraft(q.key);
-  const { item = stored, text } = draft.get() ?? {};
-  // A textarea would silently change carriage returns and invalid UTF-8.
-  const isEscaped = plainLines(item.value) !== item.value;
-  const original = isEscaped ? escapedLines(item.value) : item.value;
-  const wantsJson = item.key.endsWith(".json") || holdsJson(item);
-  const value = () => (isEscaped ? unescaped(area.value) : area.value);
-  let accepted = null; // invalid JSON that the user has confirmed
+// A draft remembers the revision that it started from, so Save still notices other writes.
+function editTab(item, q, signal) {
+  const { key } = q;
+  const draft = keyDraft(key);
+  const { seen, value } = draft.get() ?? { seen: item.mod_revision, value: item.value };
+  const wantsJson = key.endsWith(".json") || holdsJson(item);
   const hint = h("p.note");
-  const failure = h("div");
-  const saveButton = button("Save", () => save(item), "primary");
-  const area = h("textarea.edit", {
-    value: text ?? original,
-    spellcheck: "false",
-    "aria-label": "Value",
-    oninput,
-    onkeydown: e => e.key === "Enter" && (e.ctrlKey || e.metaKey) && saveButton.click(),
-  });
+  const news = h("p.bad", { role: "status" });
+  const saveButton = button("Save", save, "primary");
+  const field = editor({ value, label: "Value", onchange, onsave: () => saveButton.click() });
 
-  function oninput() {
-    if (area.value === original) draft.drop();
-    else draft.keep({ item, text: area.value }, area);
+  function onchange() {
+    if (field.text() === item?.value) draft.drop();
+    else draft.keep({ seen, value: field.text() }, field.area);
     fill(
       hint,
       draft.get() && h("b", {}, "Unsaved changes. "),
-      (wantsJson && jsonComplaint(value())) || `Ctrl+Enter saves. ${isEscaped ? ESCAPE_HINT : ""}`,
+      plain((wantsJson && jsonComplaint(field.text())) || "Ctrl+Enter saves, after a preview."),
     );
   }
 
@@ -231,65 +231,33 @@ function editTab(stored, q) {
     set({ tab: null });
   }
 
-  async function conflict(current) {
-    const origin = current && (await originOf(current));
-    const heading = `${origin?.user ? userOf(origin) : "Somebody"} ${current ? "changed" : "deleted"} this key while you were editing`;
-    return [
-      errorBox({ status: 412, title: heading, detail: "Nothing was saved. Below, − is their value and + is yours." }),
-      diff(current?.value, value()),
-      toolbar(
-        button("Overwrite with mine", () => save(current), "primary"),
-        button("Discard mine", cancel),
-      ),
-    ];
-  }
-
-  function save(base) {
-    const complaint = holdsJson(base) && value() !== accepted && jsonComplaint(value());
-    if (!complaint) return write(base);
-    ask({
-      heading: "Replace valid JSON with invalid JSON?",
-      text: `${plain(complaint)}. Programs that read this key may fail.`,
-      action: "Save anyway",
-      danger: true,
-      submit() {
-        accepted = value();
-        return write(base);
-      },
-    });
-    $("dialog .actions [type=button]").focus(); // a second Enter must not save it
-  }
-
-  async function write(base) {
-    try {
-      const options = {
-        body: { value: value() },
-        headers: ifMatch(base?.mod_revision),
-        query: { keep_lease: Boolean(base?.lease) },
-      };
-      const { revision } = await request("PUT", keyPath(item.key), options);
+  function save() {
+    const value = field.text();
+    const check = stored =>
+      holdsJson(stored) && jsonComplaint(value) && "This replaces valid JSON with invalid JSON, so programs may fail.";
+    function done() {
       draft.drop();
-      if (area.isConnected) set({ tab: null });
-      offerUndo(`Saved as revision ${revision}.`, { keys: [item.key] }, revision);
-    } catch (e) {
-      failure.className = e.status === 412 ? "conflict" : "";
-      fill(failure, e.status === 412 ? await conflict(e.current) : errorBox(e));
+      if (field.area.isConnected) set({ tab: null });
     }
+    return changeKey({ key, value, seen, check, done });
   }
 
-  oninput();
-  queueMicrotask(() => area.focus());
-  return [area, hint, failure, toolbar(saveButton, button("Cancel", cancel))];
+  const showNews = now =>
+    now !== seen && `Somebody has ${now ? "changed" : "deleted"} this key since you began. Save shows the difference.`;
+  live(news, () => revisionOf(key, signal), showNews, { lines: 0 });
+  onchange();
+  queueMicrotask(() => field.area.focus());
+  return [field.el, hint, news, toolbar(saveButton, button("Cancel", cancel))];
 }
 
-function editGate(item, q) {
+function editGate(item, q, signal) {
   const el = h("div");
   return fill(
     el,
     empty(
       "This object belongs to another program",
       "The editor shows its stored bytes with any secrets, and that program does not check what you save.",
-      button("Edit the stored bytes", () => fill(el, editTab(item, q))),
+      button("Edit the stored bytes", () => fill(el, editTab(item, q, signal))),
     ),
   );
 }
@@ -308,22 +276,25 @@ export function keyView(q, signal) {
       name,
       name === "Edit" && name !== tab && isDrafted && " (not saved)",
     );
-  const missing = () =>
-    empty(
+  const body = h("div.body");
+  let shown = null; // the response, unless an editor looks after it
+  function show(item) {
+    const edits = tab === "Edit" && (item || isDrafted);
+    shown = !edits && { item };
+    if (edits) return (item?.object && !isDrafted ? editGate : editTab)(item, q, signal);
+    if (item) return valueTab(item, q, signal);
+    return empty(
       q.at ? "This key did not exist then" : "This key does not exist",
       "If it was deleted, you can restore it from its history.",
     );
-  const body = h("div.body");
-  if (tab === "History") historyTab(body, q, signal);
-  else
-    load(
-      body,
-      () => readKey(q.key, q.at, signal, tab === "Value" && DECODE),
-      item => {
-        if (tab === "Edit" && (item || isDrafted)) return (item?.object && !isDrafted ? editGate : editTab)(item, q);
-        return item ? valueTab(item, q, signal) : missing();
-      },
-    );
+  }
+  const reload = () => load(body, () => readKey(q.key, q.at, signal, tab === "Value" && DECODE), show);
+  async function hasChanged() {
+    await loading;
+    return shown && !q.at && (await revisionOf(q.key, signal)) !== shown.item?.mod_revision;
+  }
+  const loading = tab === "History" ? historyTab(body, q, signal) : reload();
+  if (tab !== "History") follow(body, reload, { hasChanged });
   return [
     h("header", {}, link("‹ Keys", "keys", { ...q, key: null, tab: null }, "back"), keyTitle(q.key)),
     h(

@@ -49,8 +49,9 @@ export function list({ label, row, onpick, oncheck, onrange }) {
     onrange?.(first, end);
   }
 
-  function choose(i) {
+  function choose(i, keepPlace) {
     chosen = i;
+    if (keepPlace) return draw();
     const size = rowHeight(),
       top = i * size;
     if (i >= 0 && top < el.scrollTop) el.scrollTop = top;

@@ -2,11 +2,12 @@
 // The data behind the Keys page: one folder at one revision, read as the user scrolls.
 
 import { get, optional, rangeOf } from "./api.js";
-import { originsOf, readDiff, resolve } from "./revisions.js";
+import { hasWrites, originsOf, readDiff, resolve } from "./revisions.js";
 import { readableParts } from "./session.js";
 
 // Browsers limit the height of an element.
 export const MAX_ROWS = 350000;
+const PAGE = 500; // rows
 
 // Revision to author and time, or to null if the log does not have it.
 const origins = new Map();
@@ -24,11 +25,19 @@ export class Listing {
     this.signal = signal;
   }
 
-  async open(moment) {
+  // Reads at least `rows` rows, so that a reload leaves no gap on the screen.
+  async open(moment, rows = 0) {
     this.moment = moment ? await resolve(moment, this.signal) : null;
-    const page = { limit: 500, rev: this.moment?.revision };
+    const page = { limit: Math.min(10000, Math.max(PAGE, rows)), rev: this.moment?.revision };
     await Promise.all([this.#readPage(page).catch(e => this.#readParts(page, e)), this.moment && this.#readChanges()]);
+    this.checked = this.changes?.to.revision ?? this.revision;
     return this;
+  }
+
+  // The past has labels for what has changed since, so it depends on the present too.
+  hasChanged() {
+    const isSmall = !this.moment && this.rowCount <= PAGE;
+    return isSmall || hasWrites(this, rangeOf(this.query), this.signal);
   }
 
   // For a folder that the user may read only in part. Each of the user's prefixes becomes a folder in it.

@@ -2,15 +2,26 @@
 // The difference between two moments, who made it, and the way back.
 
 import { branchButton, bringBackButton, copyLink, restore } from "./actions.js";
-import { iso, previous, rangeOf } from "./api.js";
+import { get, iso, keyPath, optional, previous, rangeOf } from "./api.js";
 import { escaped, folderOf, plain, unescaped } from "./bytes.js";
 import { SIGN } from "./diff.js";
 import { fill, h } from "./dom.js";
 import { ago, author, clock, count, num, timeTag, when } from "./format.js";
 import { readChange, showChange } from "./key.js";
 import { list } from "./list.js";
-import { objectTitle, selectionChip } from "./objects.js";
-import { countsText, momentName, momentTag, readDiff, resolve, resolveOrOldest } from "./revisions.js";
+import { DECODE, objectTitle, selectionChip } from "./objects.js";
+import {
+  beforeDeletion,
+  countsText,
+  hasWrites,
+  momentName,
+  momentTag,
+  readDiff,
+  readKey,
+  resolve,
+  resolveOrOldest,
+  upTo,
+} from "./revisions.js";
 import { href, keyQuery, set } from "./router.js";
 import { mayWrite } from "./session.js";
 import { timebar } from "./timebar.js";
@@ -21,6 +32,8 @@ import {
   code,
   empty,
   errorBox,
+  follow,
+  keepFocus,
   keyTitle,
   link,
   load,
@@ -29,8 +42,9 @@ import {
   toolbar,
 } from "./ui.js";
 import { undoChanges } from "./undo.js";
-import { recentWrites } from "./writes.js";
+import { writesPanel } from "./writes.js";
 
+const WRITERS = 5;
 const VERB = { created: "Created", updated: "Changed", deleted: "Deleted" };
 
 // Reads one page of changes. `next` then says that there are more.
@@ -45,8 +59,38 @@ async function compare(bounds, q, signal) {
   // With keys_only, decode adds only the managers.
   const options = { limit: 10000, skip_routine: !q.routine && !isOne, decode: true, keys_only: true };
   const page = await readDiff({ from: from.revision, to: to?.revision, ...range, user, ...options }, signal);
-  return { ...page, isOne, from, to: to ?? page.to, endsNow: !to, range, user };
+  return { ...page, isOne, from, to: to ?? page.to, endsNow: !to, range, user, checked: page.to.revision };
 }
+
+// A key that was created and deleted within the period does not differ between its ends.
+async function hiddenDeletions({ from, to, range, user, items, next, isOne }, signal) {
+  if (next || isOne) return [];
+  const query = { ...range, user, after: from.revision, before: upTo(to.revision), order: "desc", limit: 1000 };
+  const page = await optional(get("/revisions", { ...query, deleted_only: true, skip_routine: true }, signal));
+  const listed = new Set(items.map(c => c.key));
+  const unlisted =
+    page?.items.map(r => ({ ...r, key: r.keys?.find(key => !listed.has(key)) })).filter(r => r.key) ?? [];
+  // Others are not listed because they have been restored.
+  const exists = r => optional(readKey(r.key, to.revision, signal, { keys_only: true }));
+  const first = (await Promise.all(unlisted.slice(0, 5).map(exists))).indexOf(null);
+  return first < 0 ? [] : unlisted.slice(first);
+}
+
+const deletionNote = (deletions, q) =>
+  deletions.length > 0 && [
+    "Keys that were created and deleted within this period are not listed. One is ",
+    code(deletions[0].key),
+    `, deleted at ${when(deletions[0].time)}. `,
+    link("Show that deletion", "changes", {
+      ...q,
+      from: beforeDeletion(deletions),
+      to: deletions[0].revision,
+      key: null,
+    }),
+  ];
+
+// The server names only the last writer, who has not created a key that was written again.
+const writerOf = c => c?.via && (c.type === "created" && c.operations > 1 ? "last changed by " : "") + author(c);
 
 const isDeletion = c => c.type === "deleted";
 
@@ -58,7 +102,12 @@ function groupByFolder(changes) {
     const shared = items.length > 1 && items.every(c => c.last_revision === items[0].last_revision);
     const rows = items.map(change => ({ change, keys: [change.key], origin: shared ? null : change }));
     return [
-      { folder, object: items[0].object, keys: items.map(c => c.key), origin: shared ? items[0] : null },
+      {
+        folder,
+        object: items[0].object,
+        keys: items.map(c => c.key),
+        origin: shared && (items.find(c => c.type === "created" && c.operations > 1) ?? items[0]),
+      },
       ...rows,
     ];
   });
@@ -80,7 +129,7 @@ function changeRow({ folder, object, change, keys, origin }, checked, q) {
           ? plain([object.kind, object.namespace].filter(Boolean).join(" in "))
           : escaped(folder) || "(no folder)",
       ),
-      h("span.preview", {}, count(keys.length, "key"), origin?.via && `, ${author(origin)}`),
+      h("span.preview", {}, count(keys.length, "key"), origin?.via && `, ${writerOf(origin)}`),
       time,
     );
   const { key, type } = change;
@@ -90,7 +139,7 @@ function changeRow({ folder, object, change, keys, origin }, checked, q) {
     box,
     h("span.mark", { title: VERB[type] }, SIGN[type]),
     h("span.name", { title: escaped(key) }, escaped(key.slice(folderOf(key).length)) || "(empty name)"),
-    h("span.preview", {}, author(origin)),
+    h("span.preview", {}, writerOf(origin)),
     time,
   );
 }
@@ -121,28 +170,40 @@ function userFilter({ users, user = "" }) {
   return busiest.length > 0 && choice("User", options, user, name => set({ user: name, key: null }));
 }
 
+// Each write of the key in the period, newest first.
+async function readWriters(change, from, to, signal) {
+  if (!(change?.operations > 1)) return change?.time ? [change] : [];
+  const query = { rev: to.revision, limit: WRITERS, preview: 0, ...DECODE };
+  const page = await optional(get(keyPath(change.key, "history"), query, signal));
+  const typeOf = v => (v.op === "delete" ? "deleted" : v.version === "1" ? "created" : "updated");
+  return (
+    page?.items.filter(v => BigInt(v.revision) > BigInt(from.revision)).map(v => ({ ...v, type: typeOf(v) })) ?? []
+  );
+}
+
+const writerLine = v =>
+  h("p", {}, h("b", {}, VERB[v.type]), v.via && ` by ${author(v)}`, v.time && [" at ", timeTag(v.time)]);
+
 function changeView({ from, to, items }, q, signal) {
   const change = items.find(c => c.key === q.key);
   const body = h("div.body");
   load(
     body,
-    () => readChange(q.key, from.revision, to.revision, signal),
-    values => [
+    () => Promise.all([readChange(q.key, from.revision, to.revision, signal), readWriters(change, from, to, signal)]),
+    ([values, writers]) => [
       objectTitle(values.object),
-      change?.time &&
-        h(
-          "p",
-          {},
-          h("b", {}, VERB[change.type]),
-          change.via && ` by ${author(change)}`,
-          " at ",
-          timeTag(change.time),
-          change.operations > 1 && h("span.minor", {}, ` (the last of ${num(change.operations)} writes)`),
-        ),
+      writers.map(writerLine),
+      change?.operations > writers.length &&
+        h("p.minor", {}, `The history has ${count(change.operations - writers.length, "more write")}.`),
       toolbar(
         (values.before && !values.after && bringBackButton(values.before, "primary")) ||
           (mayWrite(q.key) &&
-            button(`Restore to ${momentName(from)}`, () => restore({ keys: [q.key] }, from), "primary")),
+            (values.before || values.after) &&
+            button(
+              values.before ? `Restore to ${momentName(from)}` : "Delete this key",
+              () => restore({ keys: [q.key] }, from),
+              "primary",
+            )),
         link("History", "keys", keyQuery(q.key, { tab: "history" }), "button"),
       ),
       showChange(values),
@@ -189,7 +250,10 @@ export default function start(main, q, signal) {
   const tools = h("p.tools");
   const chip = h("div");
   const note = h("div.note", {}, skeleton(8));
+  const hidden = h("p.aside");
   const side = h("aside.detail");
+  const writes = writesPanel("Writes in this period", signal);
+  let sideShows = null;
   const prefixInput = searchBox("Prefix", {
     placeholder: "Type a prefix, or select keys below",
     onchange: () => set({ prefix: unescaped(prefixInput.value), key: null }),
@@ -212,7 +276,8 @@ export default function start(main, q, signal) {
     onpick: pick,
     oncheck: toggle,
   });
-  const split = h("div.split", {}, h("section.left", {}, h("div.path", {}, chip, prefixInput), note, table.el), side);
+  const left = h("section.left", {}, h("div.path", {}, chip, prefixInput), hidden, note, table.el);
+  const split = h("div.split", {}, left, side);
   fill(
     main,
     h(
@@ -225,12 +290,16 @@ export default function start(main, q, signal) {
     split,
   );
 
-  function toggle(i) {
-    if (!rows[i]) return;
-    const method = isSelected(i) ? "delete" : "add";
-    for (const key of rows[i].keys) selected[method](key);
+  function select(keys) {
+    selected = new Set(keys);
     table.redraw();
     fill(tools, toolsFor(result, [...selected]));
+  }
+
+  function toggle(i) {
+    if (!rows[i]) return;
+    const keys = new Set(rows[i].keys);
+    select(isSelected(i) ? selected.difference(keys) : selected.union(keys));
   }
 
   function pick(i, moving) {
@@ -250,10 +319,20 @@ export default function start(main, q, signal) {
       limit: 30,
     };
     split.classList.toggle("open", Boolean(q.key));
-    fill(side, q.key ? changeView(result, q, signal) : recentWrites("Writes in this period", range, signal));
+    // A write to another key must not redraw the comparison that the user is reading.
+    const change = result.items.find(c => c.key === q.key);
+    const state = JSON.stringify([q.key, from, q.key && (change?.last_revision ?? result.to.revision)]);
+    const refocus = keepFocus(side);
+    if (state !== sideShows) fill(side, q.key ? changeView(result, q, signal) : writes.el);
+    refocus();
+    sideShows = state;
+    if (!q.key) writes.show(range);
   }
 
   function show() {
+    const refocus = keepFocus(main);
+    const nameOf = row => row?.change?.key ?? row?.folder;
+    const kept = nameOf(rows[table.chosen]);
     rows = groupByFolder(result.items);
     selected = new Set(result.items.map(c => c.key).filter(key => selected.has(key)));
     bar.set([result.from, result.endsNow ? null : result.to], q);
@@ -274,20 +353,30 @@ export default function start(main, q, signal) {
         ),
     );
     table.set(rows.length, true);
-    if (q.key) table.choose(rows.findIndex(row => row.change?.key === q.key));
+    const wanted = q.key ?? kept;
+    table.choose(
+      rows.findIndex(row => nameOf(row) === wanted),
+      wanted === kept,
+    );
+    refocus();
   }
 
   const read = coalesce(async (between, isDragging) => {
     try {
       result = await compare(between, q, signal);
       show();
-      if (!isDragging) showSide();
+      if (isDragging) return fill(hidden);
+      showSide();
+      const deletions = await hiddenDeletions(result, signal);
+      const refocus = keepFocus(hidden);
+      fill(hidden, deletionNote(deletions, q));
+      refocus();
     } catch (e) {
       if (signal.aborted) return;
-      [result, rows] = [null, []];
+      [result, rows, sideShows] = [null, [], null];
       table.set(0);
       split.classList.remove("open");
-      for (const el of [summary, tools, side]) fill(el);
+      for (const el of [summary, tools, hidden, side]) fill(el);
       fill(
         note,
         errorBox(e, () => read(between)),
@@ -305,12 +394,17 @@ export default function start(main, q, signal) {
     else if (result && old.key !== q.key) showSide();
   }
 
-  function afterWrite() {
-    selected.clear();
-    read(bounds());
+  async function hasChanged() {
+    const view = result;
+    if (!view?.endsNow) return false;
+    // The open key counts even if its writes are routine.
+    if (q.key && (await hasWrites({ ...view }, { key: q.key }, signal))) return true;
+    return hasWrites(view, { ...view.range, skip_routine: !q.routine }, signal);
   }
 
-  addEventListener("t4-changed", afterWrite, { signal });
+  addEventListener("t4-changed", () => result && select([]), { signal });
+  // Rows must not move while the user selects some.
+  follow(split, () => read(bounds()), { hasChanged, isHeld: () => selected.size > 0 || result?.next });
   update(q, true);
   return {
     update,

@@ -7,7 +7,7 @@ import { fill, h } from "./dom.js";
 import { bytes, count, duration, num, selectionName } from "./format.js";
 import { keyQuery, set } from "./router.js";
 import { homePrefix } from "./session.js";
-import { button, choice, code, link, load, setChoice, table, title } from "./ui.js";
+import { choice, code, link, live, setChoice, table, title } from "./ui.js";
 
 const LIMIT = 20;
 const CHOICES = {
@@ -88,14 +88,14 @@ export default function start(main, q, signal) {
     const { prefix, object, namespace, by, period } = q;
     const seconds = 60 * (Number.parseInt(period, 10) || 1);
     for (const [i, id] of Object.keys(CHOICES).entries()) setChoice(choices[i], q[id] ?? "");
-    load(
+    live(
       body,
       () => get("/contents", { prefix, object, namespace, by, seconds, limit: LIMIT }, signal),
       contents => view(contents, query),
+      { every: 10000 },
     );
   }
-  const refresh = button("Refresh", () => update(q));
-  fill(main, title("h1", "Contents", null, refresh), h("div.under", {}, choices), body);
+  fill(main, title("h1", "Contents"), h("div.under", {}, choices), body);
   update(q);
   return { update };
 }

@@ -2,7 +2,7 @@
 // Browses the keys, now or at any kept moment.
 
 import { branchButton, copyLink, createKey } from "./actions.js";
-import { get, optional, rangeOf } from "./api.js";
+import { rangeOf } from "./api.js";
 import { escaped, unescaped } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { ago, count, labelOf, num, when } from "./format.js";
@@ -14,9 +14,21 @@ import { countsText, momentTag } from "./revisions.js";
 import { href, set } from "./router.js";
 import { mayWrite, readableParts } from "./session.js";
 import { timebar } from "./timebar.js";
-import { attempt, button, choice, coalesce, empty, errorBox, link, poll, searchBox, skeleton } from "./ui.js";
+import {
+  attempt,
+  button,
+  choice,
+  coalesce,
+  empty,
+  errorBox,
+  follow,
+  keepFocus,
+  link,
+  searchBox,
+  skeleton,
+} from "./ui.js";
 import { preview } from "./value.js";
-import { recentWrites } from "./writes.js";
+import { writesPanel } from "./writes.js";
 
 const inFolder = prefix => ({ prefix, key: null, tab: null, v: null, match: null, object: null, namespace: null });
 const selects = q => q.object || q.namespace;
@@ -92,6 +104,7 @@ function breadcrumbs(q) {
 export default function start(main, q, signal) {
   let listing = null;
   let shownAt = q.at; // differs from q.at during a drag
+  let lastRow = 0; // on the screen
   const summary = h("p.summary");
   const hint = h("p.minor");
   const tools = h("p.tools");
@@ -108,7 +121,10 @@ export default function start(main, q, signal) {
     label: "Keys",
     row: i => keyRow(listing, i, q),
     onpick: pick,
-    onrange: (first, end) => readers.map(read => read(first, end)),
+    onrange(first, end) {
+      lastRow = end;
+      for (const read of readers) read(first, end);
+    },
   });
   const step = async direction => set({ at: await bar.step(direction, q.at) }, true);
   const bar = timebar({
@@ -122,7 +138,8 @@ export default function start(main, q, signal) {
       set({ at }, true);
     },
   });
-  const split = h("div.split", {}, h("section.left", {}, h("div.path", {}, crumbs, filter), note, rows.el), side);
+  const left = h("section.left", {}, h("div.path", {}, crumbs, filter), note, rows.el);
+  const split = h("div.split", {}, left, side);
   fill(
     main,
     h(
@@ -170,16 +187,24 @@ export default function start(main, q, signal) {
     if (!old && !q.prefix && !selects(q) && fresh.rowCount === 1 && fresh.items[0]?.prefix)
       return set({ prefix: fresh.items[0].prefix }, true);
     listing = fresh;
+    const refocus = keepFocus(main);
     if (!samePlace || old.moment || fresh.moment) showHeader(fresh);
     fill(note, fresh.rowCount === 0 && noKeys(fresh, q));
+    refocus();
+    // The choice stays on its row if others come and go. Only a new choice scrolls the list.
+    const nameOf = item => item?.prefix ?? item?.key;
+    const kept = samePlace && nameOf(old.items[rows.chosen]);
+    const wanted = q.key ?? kept;
     rows.set(fresh.rowCount, samePlace);
-    const i = fresh.items.findIndex(item => q.key && item.key === q.key);
-    if (i >= 0 && i !== rows.chosen) rows.choose(i);
+    rows.choose(
+      fresh.items.findIndex(item => nameOf(item) === wanted),
+      wanted === kept,
+    );
   }
 
   const read = coalesce(async () => {
     try {
-      show(await new Listing(q, signal).open(shownAt));
+      show(await new Listing(q, signal).open(shownAt, lastRow));
     } catch (e) {
       if (signal.aborted) return;
       listing = null;
@@ -203,26 +228,23 @@ export default function start(main, q, signal) {
     if (changed("prefix", "object", "namespace", "at", "flat", "span")) fill(crumbs, breadcrumbs(q));
     if (document.activeElement !== filter) filter.value = escaped(q.match ?? "");
     split.classList.toggle("open", Boolean(q.key));
-    if (changed("prefix", "object", "namespace", "at", "key", "tab", "v", "routine"))
-      fill(
-        side,
-        q.key
-          ? keyView(q, signal)
-          : isPartlyReadable(q)
-            ? h("p.note", {}, "This list has only what you may read.")
-            : recentWrites("Recent writes here", { ...rangeOf(q), routine: q.routine, to: q.at, limit: 8 }, signal),
-      );
+    if (changed("prefix", "object", "namespace", "at", "key", "tab", "v", "routine")) showSide();
   }
 
-  // A list with several pages is left alone, because a refresh would drop the later ones.
-  async function refresh() {
-    if (shownAt || !listing || listing.rowCount > 500) return;
-    const status = await optional(get("/status", {}, signal));
-    if (status && status.revision !== listing?.revision) await read();
+  function showSide() {
+    const refocus = keepFocus(side);
+    if (q.key) fill(side, keyView(q, signal));
+    else if (isPartlyReadable(q)) fill(side, h("p.note", {}, "This list has only what you may read."));
+    else {
+      const writes = writesPanel("Recent writes here", signal);
+      fill(side, writes.el);
+      writes.show({ ...rangeOf(q), routine: q.routine, to: q.at, limit: 8 });
+    }
+    refocus();
   }
 
-  addEventListener("t4-changed", () => (q.tab === "edit" ? read() : update(q, true)), { signal });
-  poll(refresh, 5000, signal);
+  // Far down in a list, a reload would have to read all the rows above.
+  follow(left, read, { hasChanged: () => listing?.hasChanged(), isHeld: () => lastRow > 10000 });
   update(q, true);
   return {
     update,

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // Lists, adds and removes the labels of moments.
 
-import { get, post, request } from "./api.js";
+import { get, Problem, post, request } from "./api.js";
 import { plain } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { timeTag } from "./format.js";
+import { looksLikeMoment } from "./revisions.js";
 import { homePrefix, me, where } from "./session.js";
-import { ask, button, field, link, load, table, title, toast } from "./ui.js";
+import { ask, button, field, link, live, table, title, toast } from "./ui.js";
 
 export default function start(main, _q, signal) {
   const body = h("div");
@@ -17,7 +18,16 @@ export default function start(main, _q, signal) {
       text: "Every user can read the label.",
       fields: field("Label", "text", "", { required: true }),
       action: "Add mark",
-      submit: mark => post("/marks", mark).then(reload),
+      async submit(form) {
+        const text = form.text.trim();
+        if (looksLikeMoment(text))
+          throw new Problem(400, {
+            title: "This label would be read as a time or a revision",
+            detail: `Add a word to the Label, such as “release ${text.replace(/^mark:/, "")}”.`,
+          });
+        await post("/marks", { text });
+        reload();
+      },
     });
   const remove = ({ text, revision }) =>
     ask({
@@ -32,7 +42,7 @@ export default function start(main, _q, signal) {
       },
     });
   const row = m => [
-    h("b", {}, plain(m.text)),
+    [h("b.label", {}, plain(m.text)), looksLikeMoment(m.text) && h("small", {}, ` (type it as mark:${plain(m.text)})`)],
     timeTag(m.time),
     m.revision,
     plain(m.user ?? ""),
@@ -45,13 +55,12 @@ export default function start(main, _q, signal) {
         button("Remove", () => remove(m), "link", { "aria-label": `Remove ${plain(m.text)}` }),
     ),
   ];
-  const reload = () =>
-    load(
-      body,
-      () => get("/marks", {}, signal),
-      ({ items }) => table(["Label", "Time", ">Revision", "By", ""], items.map(row), "There are no marks."),
-    );
+  const reload = live(
+    body,
+    () => get("/marks", {}, signal),
+    ({ items }) => table(["Label", "Time", ">Revision", "By", ""], items.map(row), "There are no marks."),
+    { every: 3000 },
+  );
   const note = "A mark names a moment. Its label works wherever a time does.";
   fill(main, title("h1", "Marks", note, button("New mark", add, "primary")), body);
-  reload();
 }

@@ -123,8 +123,7 @@ export default function start(main, q, signal) {
     session.total++;
     data.change = data.object && fieldsText({ ...data, fields });
     const received = BigInt(data.mod_revision) > session.missedUpTo && clock();
-    if (session.pending.push({ event, received, ...data }) > 2 * KEPT)
-      session.pending = session.pending.slice(-KEPT);
+    if (session.pending.push({ event, received, ...data }) > 2 * KEPT) session.pending = session.pending.slice(-KEPT);
   }
 
   async function update(query) {

@@ -1,31 +1,62 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a merge or a restore would write: counts by kind, warnings, and each key.
+// What a merge, a restore or a script would write: counts by kind, warnings, and each key.
 
 import { escaped, plain } from "./bytes.js";
-import { SIGN } from "./diff.js";
+import { diff, SIGN } from "./diff.js";
 import { download, fill, h } from "./dom.js";
 import { count, labelOf, num } from "./format.js";
 import { DECODE, maskable, plannedBody } from "./objects.js";
-import { button, code, describe, field } from "./ui.js";
+import { readKey } from "./revisions.js";
+import { button, checkbox, code, describe, field, load } from "./ui.js";
 
 export const PLAN_QUERY = { limit: 500, preview: 16384, ...DECODE };
 
 const nameOf = ({ key, object }) => (object ? h("span", { title: escaped(key) }, labelOf(object)) : code(key));
 
-// reread(key, query) returns the plan for one key.
-export function plannedItem(c, reread, show = plannedBody, ...more) {
+// A key that read() and show() compare once the user opens it.
+function changeItem({ isOpen, sign, ...c }, read, show, more) {
   const body = h("div");
-  const open = async query => (await reread(c.key, { ...PLAN_QUERY, ...query })).items[0] ?? c;
-  const isCut = c.truncated && (c.source ?? c.target) !== undefined;
-  const ontoggle = () =>
-    fill(body, isCut && h("p.bad", {}, "This compares only the first 16 KiB of the values."), maskable(c, open, show));
   return h(
     "details.change",
-    { open: c.conflict, ontoggle },
-    h("summary", {}, h("span.mark", {}, SIGN[c.type]), nameOf(c), c.conflict && h("b.bad", {}, "conflict")),
+    { open: isOpen, ontoggle: e => e.target.open && load(body, read, show, 2) },
+    h("summary", {}, h("span.mark", {}, sign ?? SIGN[c.type]), nameOf(c), c.conflict && h("b.bad", {}, "conflict")),
     body,
     more,
   );
+}
+
+// reread(key, query) returns the plan for one key. A list has only the start of each value.
+export function plannedItem(c, reread, show = plannedBody, ...more) {
+  async function whole(query) {
+    const { items } = await reread(c.key, { ...PLAN_QUERY, preview: null, ...query });
+    return items.find(item => item.conflict === c.conflict) ?? items[0] ?? c;
+  }
+  const view = item => [
+    item.truncated && h("p.bad", {}, "This key has changed again, so this compares only the start of its values."),
+    maskable(item, whole, show),
+  ];
+  return changeItem({ isOpen: c.conflict, ...c }, () => (c.truncated ? whole() : c), view, more);
+}
+
+export const LEGEND = "Lines with − are stored now, and lines with + replace them.";
+
+// The writes of a script or of triggers in a dry run, each compared with the present.
+export function effectList(effects) {
+  function item({ key, op, value }) {
+    function show(now) {
+      if (!now?.object) return diff(now?.value, value);
+      const el = h("div");
+      const reveal = () => fill(el, diff(now.value, value));
+      return fill(el, button("Show the stored bytes, with any secrets", reveal, "link"));
+    }
+    const c = { key, sign: op === "delete" ? SIGN.deleted : "→", isOpen: effects.length <= 3 };
+    return changeItem(c, () => readKey(key), show);
+  }
+  const { limit } = PLAN_QUERY;
+  return [
+    effects.slice(0, limit).map(item),
+    effects.length > limit && h("p.minor", {}, `The list leaves out ${count(effects.length - limit, "key")}.`),
+  ];
 }
 
 function kindItem({ kind, prefix, created, updated, deleted }) {
@@ -49,15 +80,13 @@ export const reviewOf = ({ warnings, warnings_omitted: omitted = 0, dangers }) =
     warnings.map(w =>
       h("p", {}, w.key && [h("b", {}, nameOf(w)), ": "], plain(w.text), w.danger && h("b.bad", {}, ` (${w.danger})`)),
     ),
-    dangers?.map(name => tick(`Accept the danger ${name}`, { required: true })),
+    dangers?.map(name => checkbox(`Accept the danger ${name}`, null, { required: true })),
   );
 export const accepting = plan => ({ accept: plan.dangers?.join() });
 
-const tick = (text, more) => h("label.check", {}, h("input", { type: "checkbox", ...more }), ` ${text}`);
-
 // send(body, query) repeats the plan's request with these additions.
 export function kubectlTools(plan, send) {
-  const secrets = tick("Include secrets");
+  const secrets = checkbox("Include secrets");
   // Enter would submit the dialog, which writes to the original namespace.
   const onkeydown = e => e.key === "Enter" && e.preventDefault();
   const copy = field("Download copies for another namespace", "", "", { onkeydown });
@@ -107,7 +136,8 @@ export function planPreview(plan, reread) {
       "details.planned",
       { open: total <= 3 || items.some(c => c.conflict) },
       h("summary", {}, listed),
-      items.map(c => plannedItem(c, reread)),
+      h("p.minor", {}, LEGEND),
+      items.map(c => plannedItem(total <= 3 ? { ...c, isOpen: true } : c, reread)),
     ),
   ];
 }

@@ -1,18 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 // Moments in the past, and the authors of revisions.
 
-import { asOf, get, iso, isRevision, optional } from "./api.js";
+import { asOf, get, iso, isRevision, keyPath, optional, previous, pulse } from "./api.js";
 import { escaped } from "./bytes.js";
 import { h } from "./dom.js";
 import { count, num, parseTime, timeTag, when } from "./format.js";
 import { set } from "./router.js";
 import { button } from "./ui.js";
 
+const REVISION = /^(?:r|rev |revision )?(\d[\d,]*)$/i;
+// The forms that only the server reads, such as "1h30m", "now", "@1767225600" and times with a zone.
+const SERVER_TIME =
+  /^((\d+(\.\d+)? *(ns|us|ms|[smhdw]) *)+|\d.* ago|now|today|yesterday|@\d.*|mark:.*|((today|yesterday) +)?\d+:\d\d.*|\d{4}-\d\d-\d\d([t ]\d.*)?)$/i;
+export const looksLikeMoment = text => Boolean(parseTime(text)) || REVISION.test(text) || SERVER_TIME.test(text);
+
 // Turns a typed revision, time or label into a moment for the URL.
 export async function readMoment(text) {
   const time = parseTime(text);
   if (time) return iso(time);
-  const revision = /^(?:r|rev |revision )?(\d[\d,]*)$/i.exec(text.trim())?.[1];
+  const revision = REVISION.exec(text.trim())?.[1];
   return revision?.replaceAll(",", "") ?? (await get("/moment", { at: text.trim() })).revision;
 }
 
@@ -34,6 +40,23 @@ export async function resolveOrOldest(moment, signal) {
     : timeOf(moment) < (oldest.time || Number.POSITIVE_INFINITY);
   return isOldest ? { ...oldest, isOldest } : resolve(moment, signal);
 }
+
+// Returns null if the key does not exist at that moment.
+export const readKey = (key, moment, signal, query) =>
+  get(keyPath(key), { ...asOf(moment), ...query }, signal).catch(e => (e.status === 404 ? null : Promise.reject(e)));
+
+// Tells whether anybody has written in the range since `view.checked`, a revision. If not, it moves that forward.
+export async function hasWrites(view, range, signal) {
+  const now = pulse.revision;
+  const page = await optional(get("/revisions", { ...range, after: view.checked, limit: 1 }, signal));
+  if (!page || page.next || page.items.length) return true;
+  if (BigInt(now) > BigInt(view.checked)) view.checked = now;
+  return false;
+}
+
+// The moment before the newest of these deletions began. A program may have deleted key by key, over a while.
+export const beforeDeletion = newestFirst =>
+  previous(newestFirst.find((r, i) => !(r.time - newestFirst[i + 1]?.time < 60000)).revision);
 
 export const readDiff = (query, signal) => get("/diff", { ...query, skip_same: true }, signal);
 

@@ -7,13 +7,14 @@ import { fill, h, s } from "./dom.js";
 import { ago, clock, hms, when } from "./format.js";
 import { routineNote, upTo } from "./revisions.js";
 import { set } from "./router.js";
-import { attempt, choice, coalesce, poll, setChoice } from "./ui.js";
+import { attempt, choice, coalesce, follow, keepFocus, setChoice } from "./ui.js";
 
 const MINUTE = 6e4;
 const HOUR = 36e5;
 const DAY = 864e5;
 const HEIGHT = 74;
 const AXIS = 54;
+const LABEL = 24; // characters of a mark
 // Each span is a little longer than its name, so that "1 h ago" is inside.
 const SPANS = [
   ["5 min", 5 * MINUTE, MINUTE],
@@ -68,11 +69,39 @@ function drawMarks({ checkpoints, marks, restores }, { from, width, x }) {
       { d: `M${x(c.time)} ${AXIS - 4}l4 4-4 4-4-4z` },
       s("title", {}, `Checkpoint, ${when(c.time)}`),
     );
-  function mark({ time, text = "restore" }) {
-    const side = x(time) > width - 110 ? { x: x(time) - 5, "text-anchor": "end" } : { x: x(time) + 5 };
-    return [s("path", { d: `M${x(time)} 22V${AXIS}` }), s("text", { y: 31, ...side }, plain(text))];
+  const all = visible([...marks, ...restores]).sort((a, b) => b.time - a.time);
+  const lines = all.map(m => s("path", { d: `M${x(m.time)} 22V${AXIS}` }));
+  return s("g.marks", {}, visible(checkpoints).map(checkpoint), lines, markLabels(all, { width, x }));
+}
+
+// From the newest mark back. Those that have no room for a label of their own are counted in their neighbor's.
+function markLabels(marks, { width, x }) {
+  const labels = [];
+  for (const { time, text = "restore" } of marks) {
+    const letters = [...plain(text)];
+    const name = letters.length > LABEL ? `${letters.slice(0, LABEL - 1).join("")}…` : letters.join("");
+    const size = textWidth(`${name} +99`);
+    const free = labels.at(-1)?.left ?? width;
+    const left = [x(time), x(time) - size].find(start => start >= 0 && start + size <= free);
+    const line = `${plain(text)}, ${when(time)}`;
+    if (left === undefined && labels.length) labels.at(-1).lines.push(line);
+    else labels.push({ name, left: left ?? 0, at: x(time), lines: [line] });
   }
-  return s("g.marks", {}, visible(checkpoints).map(checkpoint), visible([...marks, ...restores]).map(mark));
+  return labels.map(({ name, left, at, lines }) =>
+    s(
+      "text",
+      left + 1 < at && left > 0 ? { x: at - 5, y: 31, "text-anchor": "end" } : { x: left + 5, y: 31 },
+      name,
+      lines.length > 1 && ` +${lines.length - 1}`,
+      s("title", {}, lines.join("\n")),
+    ),
+  );
+}
+
+const ruler = h("canvas").getContext("2d");
+function textWidth(text) {
+  ruler.font = `11px ${getComputedStyle(document.body).fontFamily}`;
+  return ruler.measureText(text).width + 10;
 }
 
 // Without this, an interval that has no data would look like one without writes.
@@ -92,11 +121,16 @@ function makeHandle(label, onkeydown) {
   return { el, text, box, time: null }; // null: now
 }
 
-function placeHandle({ el, text, box, time }, { from, to, width, x }) {
+const handleName = ({ time }) => when(time) || "now";
+const handleWidth = handle => handleName(handle).length * 7 + 12;
+
+// Its label stays between `left` and `right`. Returns where it ends.
+function placeHandle(handle, { from, to, x }, left, right) {
+  const { el, text, box, time } = handle;
   const px = x(time ?? to);
-  const name = when(time) || "now";
-  const w = name.length * 7 + 12;
-  const shift = Math.max(w / 2 - px, Math.min(0, width - w / 2 - px));
+  const name = handleName(handle);
+  const w = handleWidth(handle);
+  const shift = Math.max(left + w / 2 - px, Math.min(0, right - w / 2 - px));
   setAttributes(fill(text, name), { x: shift });
   setAttributes(box, { x: shift - w / 2, width: w });
   setAttributes(el, {
@@ -106,6 +140,7 @@ function placeHandle({ el, text, box, time }, { from, to, width, x }) {
     "aria-valuenow": time ?? to,
     "aria-valuetext": time ? `${name}, ${ago(time)}` : name,
   });
+  return px + shift + w / 2;
 }
 
 // A drag calls onmove(i, moment), and its end onset(i, moment). Arrow keys call onstep(i, direction).
@@ -171,13 +206,17 @@ export function timebar({ signal, q, labels, onmove, onset, onstep }) {
       activity && drawBars(activity, !routine, scale),
       drawMarks(points, scale),
     );
+    const refocus = keepFocus(folded);
     fill(folded, routineNote({ routine: activity?.routine_buckets?.reduce((a, b) => a + b) }, routine));
+    refocus();
     place();
     if (!svg.isConnected) fill(el, svg);
   });
 
   function place() {
-    for (const handle of handles) placeHandle(handle, scale);
+    const [first, second] = handles.toSorted((a, b) => (a.time ?? scale.to) - (b.time ?? scale.to));
+    const end = placeHandle(first, scale, 0, scale.width - (second ? handleWidth(second) + 2 : 0));
+    if (second) placeHandle(second, scale, end + 2, scale.width);
     const [a, b = scale.width] = handles.map(k => scale.x(k.time ?? scale.to));
     setAttributes(between, { x: Math.min(a, b), width: Math.abs(b - a) });
   }
@@ -225,8 +264,7 @@ export function timebar({ signal, q, labels, onmove, onset, onstep }) {
   const observer = new ResizeObserver(() => el.clientWidth !== scale?.width && draw());
   observer.observe(el);
   signal.addEventListener("abort", () => observer.disconnect());
-  addEventListener("t4-changed", () => draw(), { signal });
-  poll(draw, 15000, signal);
+  follow(el, draw, { every: 10000 });
 
   return {
     el,

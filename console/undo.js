@@ -1,24 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
 // The dialog that undoes one revision or a period, with its filters and its preview.
 
-import { effectsOf, planOf, report } from "./actions.js";
-import { get, optional, post } from "./api.js";
+import { planned, planOf } from "./actions.js";
+import { get, optional } from "./api.js";
 import { plain } from "./bytes.js";
-import { fill, h } from "./dom.js";
+import { consent } from "./consent.js";
+import { h } from "./dom.js";
 import { count } from "./format.js";
-import { accepting, kubectlTools, planPreview } from "./plan.js";
 import { momentName, upTo } from "./revisions.js";
-import { ask, button, choice, coalesce, describe, field } from "./ui.js";
+import { button, choice, field } from "./ui.js";
 
 const DECISIONS = [
   ["keep", "Keep the later changes"],
   ["overwrite", "Overwrite them"],
 ];
 
-async function filtersFor({ range, from, to }, onchange) {
+async function managersIn({ range, from, to }) {
   const query = { ...range, after: from.revision, before: upTo(to.revision), skip_routine: true, decode: true };
   const page = await optional(get("/revisions", { ...query, limit: 500 }));
-  const managers = [...new Set(page?.items.map(r => r.manager).filter(Boolean))].slice(0, 8);
+  return [...new Set(page?.items.map(r => r.manager).filter(Boolean))].slice(0, 8);
+}
+
+function filters(managers, changes, refresh) {
+  function onchange({ target: input }) {
+    changes[input.name] = input.value.trim() || undefined;
+    refresh();
+  }
   const manager = field("Only changes by these managers", "manager", "", { placeholder: "helm,kubectl*", onchange });
   function choose(name) {
     manager.lastChild.value = name;
@@ -41,55 +48,34 @@ export async function undoChanges(result, target) {
   const changes = isOne
     ? { revision: to.revision }
     : { since: from.revision, until: to.revision, user: user || undefined };
-  const preview = h("div", { "aria-live": "polite" });
+  const managers = !isOne && items.some(c => c.object) && (await managersIn(result));
   let decision = "keep";
-  let latest; // the request that the filters stand for
-  let shown; // the same, once its preview has arrived
 
-  const read = coalesce(async request => {
-    try {
-      let plan = await planOf("/undo", { ...target, ...request }, true);
-      if (plan.conflicts) {
-        request.on_conflict = decision;
-        plan = await planOf("/undo", { ...target, ...request }, true);
-      }
-      const reread = (key, query) => post("/undo", { ...request, keys: [key] }, { ...query, dry_run: true });
-      fill(
-        preview,
-        h("p", {}, plan.whole && h("b.bad", {}, "This restores the whole database. "), effectsOf(plan, target)),
-        plan.conflicts > 0 && [
-          h("p.bad", {}, `Later changes are in conflict in ${count(plan.conflicts, "key")}.`),
-          choice("Conflicts", DECISIONS, decision, refresh),
-        ],
-        !plan.whole && planPreview(plan, reread),
-        kubectlTools(plan, (body, query) => post("/undo", { ...target, ...request, ...body }, query)),
-      );
-      if (request === latest) shown = { ...request, ...accepting(plan) };
-    } catch (e) {
-      fill(preview, h("p.bad", {}, describe(e)));
+  async function preview(refresh) {
+    const body = { ...target, ...changes };
+    let plan = await planOf("/undo", body, true);
+    if (plan.conflicts) {
+      body.on_conflict = decision;
+      plan = await planOf("/undo", body, true);
     }
-  });
-  function refresh(chosen = decision) {
-    [decision, shown, latest] = [chosen, null, { ...changes }];
-    return read(latest);
-  }
-  function onchange({ target: input }) {
-    changes[input.name] = input.value.trim() || undefined;
-    refresh();
+    function decide(chosen) {
+      decision = chosen;
+      refresh();
+    }
+    const controls = plan.conflicts > 0 && [
+      h("p.bad", {}, `Later changes are in conflict in ${count(plan.conflicts, "key")}.`),
+      choice("Conflicts", DECISIONS, decision, decide),
+    ];
+    return planned({ path: "/undo", body, plan, target, verb: "Undone: restored", controls });
   }
 
-  const [filters] = await Promise.all([!isOne && items.some(c => c.object) && filtersFor(result, onchange), refresh()]);
-  ask({
+  return consent({
     heading: isOne
       ? `Undo revision ${to.revision}?`
       : `Undo the changes from ${momentName(from)} to ${momentName(to)}?`,
     text: "Later work on other keys and fields stays.",
-    fields: [filters, preview],
     action: isOne ? "Undo this change" : "Undo these changes",
-    async submit() {
-      // Enter in a filter submits the form too, and must only lead to the new preview.
-      if (!shown) return false;
-      report("Undone: restored", await planOf("/undo", { ...target, ...shown }), target);
-    },
+    controls: refresh => managers && filters(managers, changes, refresh),
+    preview,
   });
 }

@@ -3,25 +3,26 @@
 
 import { isUtf8, plain, plainLines, toBinary, toHex } from "./bytes.js";
 import { h } from "./dom.js";
-import { num } from "./format.js";
 
-const FORMAT_LIMIT = 100000; // characters; a longer value is shown as it is
-const DUMP_LIMIT = 4096; // bytes
-const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|[{[]\s*[}\]]|[{}[\],:]|[^\s{}[\],:]+/g;
+const COLOR_LIMIT = 100000; // characters; a longer value has no colors
+const TOKEN_LIMIT = 400000; // JSON with more is shown as it is
+export const DUMP_BYTES = 8; // in a line
+const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{[]\s*[}\]]|[{}[\],:]|[^\s{}[\],:]+/g;
 
 export const isBinary = value => !isUtf8(value) || value.includes("\0");
 
-function isJson(value) {
+export function isJson(value) {
   try {
-    return value.length <= FORMAT_LIMIT && JSON.parse(value) instanceof Object;
+    return JSON.parse(value) instanceof Object;
   } catch {
     return false;
   }
 }
 
 // Changes only whitespace. JSON.stringify() would round large numbers and drop duplicate names.
-export function indented(value) {
-  if (!isJson(value)) return value;
+export function indented(json) {
+  const tokens = json.match(JSON_TOKEN);
+  if (tokens.length > TOKEN_LIMIT) return json;
   let depth = 0;
   const newline = change => {
     depth += change;
@@ -32,14 +33,14 @@ export function indented(value) {
     if (token === "}" || token === "]") return newline(-1) + token;
     return token === "," ? token + newline(0) : token === ":" ? ": " : token;
   };
-  return value.match(JSON_TOKEN).map(layOut).join("");
+  return tokens.map(layOut).join("");
 }
 
 export const kindOf = value => (isBinary(value) ? "binary" : isJson(value) ? "JSON" : "text");
 
 // Wraps each match in a span, whose class is the name of the group that matched.
 export function highlight(text, pattern) {
-  if (text.length > FORMAT_LIMIT) return text;
+  if (text.length > COLOR_LIMIT) return text;
   const out = [];
   let end = 0;
   for (const m of text.matchAll(pattern)) {
@@ -51,24 +52,52 @@ export function highlight(text, pattern) {
 
 const JSON_COLORS = /(?<name>"(?:[^"\\]|\\.)*":)|(?<string>"(?:[^"\\]|\\.)*")|(?<atom>[\w.+-]+)/g;
 
-export function hexDump(value) {
+const printable = binary => binary.replace(/[^ -~]/g, "·");
+
+// One line of the dump of `size` bytes. It may begin and end in the middle.
+export function hexLine(binary, offset, size, text = printable(binary)) {
+  const skip = offset % DUMP_BYTES;
+  const digits = toHex(binary, "", " ").padStart(3 * (skip + binary.length));
+  const place = offset.toString(16).padStart(size > 0xffff ? 6 : 4, "0");
+  return `${place}  ${digits.padEnd(3 * DUMP_BYTES + 1 + skip)}${text}`;
+}
+
+function hexDump(value) {
   const binary = toBinary(value);
+  const text = printable(binary);
   const lines = [];
-  for (let i = 0; i < Math.min(binary.length, DUMP_LIMIT); i += 8) {
-    const part = binary.slice(i, i + 8);
-    lines.push(`${i.toString(16).padStart(4, "0")}  ${toHex(part).padEnd(23)}  ${part.replace(/[^ -~]/g, "·")}`);
-  }
-  if (binary.length > DUMP_LIMIT) lines.push(`and ${num(binary.length - DUMP_LIMIT)} more bytes`);
+  for (let i = 0; i < binary.length; i += DUMP_BYTES)
+    lines.push(hexLine(binary.slice(i, i + DUMP_BYTES), i, binary.length, text.slice(i, i + DUMP_BYTES)));
   return lines.join("\n");
+}
+
+// Cuts a text into parts of at most so many lines and characters, at the end of a line if it can.
+export function partsOf(text, lines, length) {
+  const parts = [];
+  for (let start = 0; start < text.length || !parts.length; start += parts.at(-1).length) {
+    const most = text.slice(start, start + length + (text.codePointAt(start + length - 1) > 0xffff));
+    let [n, end] = [0, 0];
+    for (; n < lines && most.includes("\n", end); n++) end = most.indexOf("\n", end) + 1;
+    const isLast = n < lines && start + most.length === text.length;
+    parts.push(isLast || !end ? most : most.slice(0, end));
+  }
+  return parts;
+}
+
+// The browser lays out only the parts on the screen. It still searches and copies all of them.
+function showText(text, colors, tag = "pre") {
+  const parts = partsOf(text, 500, 20000);
+  const color = part => (colors && text.length <= COLOR_LIMIT ? highlight(part, colors) : part);
+  const content = parts.length > 1 ? parts.map(part => h("span.part", {}, color(part))) : color(text);
+  return h("div.value", {}, h(tag, { tabindex: 0 }, content));
 }
 
 export function showValue(value) {
   if (value === "") return h("p.none", {}, "The value is empty.");
-  const text = isBinary(value) ? hexDump(value) : plainLines(indented(value));
-  return h("div.value", {}, h("pre", { tabindex: 0 }, kindOf(value) === "JSON" ? highlight(text, JSON_COLORS) : text));
+  if (isBinary(value)) return showText(hexDump(value), null, "pre.dump");
+  return isJson(value) ? showText(plainLines(indented(value)), JSON_COLORS) : showText(plainLines(value));
 }
 
-export const showYaml = yaml =>
-  h("div.value", {}, h("pre", { tabindex: 0 }, highlight(plainLines(yaml), /(?<name>^[ -]*[\w./"-]+:(?= |$))/gm)));
+export const showYaml = yaml => showText(plainLines(yaml), /(?<name>^[ -]*[\w./"-]+:(?= |$))/gm);
 
 export const preview = (value = "") => (isBinary(value) ? kindOf(value) : plain(value.replace(/\s+/g, " ")));

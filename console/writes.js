@@ -9,7 +9,7 @@ import { labelOf, num, timeTag, toolOf, userOf, when } from "./format.js";
 import { DECODE, fieldsText } from "./objects.js";
 import { routineNote, upTo } from "./revisions.js";
 import { href } from "./router.js";
-import { load } from "./ui.js";
+import { live } from "./ui.js";
 
 const DELETIONS = 8;
 
@@ -113,13 +113,12 @@ export function writeList({ page, deletions, range, routine, limit }) {
   ];
 }
 
-// The side panel while no key is open.
-export function recentWrites(heading, query, signal) {
+// The side panel while no key is open. show(query) changes what it lists.
+export function writesPanel(heading, signal) {
   const body = h("div");
-  load(
-    body,
-    () => readWrites(query, signal),
-    writes => [writeList(writes), h("p.note", {}, "Press ", h("kbd", {}, "?"), " for keyboard shortcuts.")],
-  );
-  return [h("h2", {}, heading), body];
+  const view = writes => [writeList(writes), h("p.note", {}, "Press ", h("kbd", {}, "?"), " for keyboard shortcuts.")];
+  return {
+    el: h("div", {}, h("h2", {}, heading), body),
+    show: query => live(body, () => readWrites(query, signal), view, query.to ? { hasChanged: () => false } : {}),
+  };
 }

@@ -10,6 +10,7 @@ import t4test
 from consoletest import IS_FIREFOX, TOOLS, Console
 
 SHOTS = pathlib.Path(t4test.BUILD_DIR, "console-shots", "firefox" if IS_FIREFOX else "")
+AXE = pathlib.Path(TOOLS, "node_modules", "axe-core", "axe.min.js")
 DESKTOP, PHONE = {"width": 1200, "height": 720}, {"width": 390, "height": 760}
 AUDIT = """async () => {
   const { violations } = await axe.run(document, { runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa"] });
@@ -34,7 +35,7 @@ def another_tab(ui, server, **options):
 
 def look_at(ui, views):
     """A view is a page, its query, a text to wait for, and buttons to click before that."""
-    ui.page.evaluate(pathlib.Path(TOOLS, "node_modules", "axe-core", "axe.min.js").read_text())
+    ui.page.evaluate(AXE.read_text())
     for device, size in (("phone", PHONE), ("desktop", DESKTOP)):
         ui.page.set_viewport_size(size)
         for name, (page, query, text, *buttons) in views.items():

@@ -24,6 +24,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import outagetest
 import sitetest
 import t4test
+import values
 from clustertest import Cluster
 from consoletest import TAP, Console, expect, open_browser
 from fleettest import Fleet
@@ -125,6 +126,7 @@ def the_way_back(ui, shop):
         checked(shop.root.post("/compact", {"rev": shop.root.get("/status")["revision"]}))
         ui.open("keys", prefix="/config/tax/", key="/config/tax/de.json", tab="history")
         ui.click("Restore the deleted value")
+        ui.click("Restore")
         ui.shows("de.json", ".row")
     with ui.test("a whole prefix is restored"):
         ui.open("changes", prefix="/config/tax/", **{"from": before_mistake(shop)})
@@ -136,6 +138,7 @@ def the_way_back(ui, shop):
         ui.page.route(undo, lambda route: route.fulfill(status=400, json={}))
         ui.open("changes", key=PAYMENT, **{"from": before_mistake(shop)})
         ui.find(".detail .primary").click()
+        ui.click("Restore")
         ui.shows("Restored 1 key", "#toast")
         ui.click("Undo")
         ui.shows("Undone", "#toast")
@@ -152,7 +155,7 @@ def editing(ui, shop):
         ui.fill("Value", "mine")
         put(shop.root, BANNER, "theirs")
         ui.press("Control+Enter")
-        ui.shows("root changed this key")
+        ui.shows("root has changed this key", "dialog")
         assert shop.value(BANNER) == b"theirs"
         ui.click("Overwrite with mine")
         ui.shows("maria via console", ".facts")
@@ -164,15 +167,20 @@ def editing(ui, shop):
         ui.open("keys", prefix="/stock/", key="/stock/sku-100", tab="edit")
         ui.fill("Value", "many")
         ui.click("Save")
-        ui.shows("the stock must be a number")
+        ui.shows("the stock must be a number", "dialog")
+        ui.press("Escape")
         ui.fill("Value", "7777")
         ui.click("Save")
+        ui.click("Save value")
         ui.shows("7777", "pre")
         assert "lease" in shop.root.get(key_path("/stock/sku-100"))
     with ui.test("a lost response is reported as an unknown outcome"):
-        ui.page.route("**/keys/*", lambda route: (route.fetch(), route.abort()), times=1)
         ui.click("Delete")
-        ui.shows("may or may not have taken effect", "#toast")
+        ui.shows("7777", "dialog")
+        ui.page.route("**/keys/*", lambda route: (route.fetch(), route.abort()) if route.request.method == "DELETE" else route.fallback())
+        ui.click("Delete key")
+        ui.shows("may or may not have taken effect", "dialog")
+        ui.page.unroute("**/keys/*")
 
 
 def hostile_data(ui, shop):
@@ -199,6 +207,7 @@ def hostile_data(ui, shop):
         ui.click("Create key")
         ui.shows("new", "pre")
         ui.click("Delete")
+        ui.click("Delete key")
         ui.shows("This key does not exist")
         ui.click("Undo")
         ui.shows("new", "pre")
@@ -208,6 +217,7 @@ def hostile_data(ui, shop):
             revision = int(put(shop.root, "..", value))
             ui.open("keys", key="..", tab="edit")
             ui.click("Save")
+            ui.click("Save value")
             ui.shows("Saved as revision %d" % (revision + 1), "#toast")
             assert shop.value("..") == value
     for name, value, text in [("a large number", '{"id":12345678901234567891}', '"id": 12345678901234567891'),
@@ -264,13 +274,15 @@ def scripts(ui, shop):
         ui.shows("The module loads")
         assert shop.root.get("/scripts/hello").status == 404
         ui.click("Save")
+        ui.click("Save module")
+        ui.shows("Call for real")
         ui.click("Run without writing")
-        ui.shows("put /hello/visits 1", ".effects")
+        ui.shows("/hello/visits", ".effects")
         assert shop.value("/hello/visits") is None
     with ui.test("the editor names a faulty line, keeps a draft, and notices another user's version"):
         ui.fill("Source", source % "+")
         ui.click("Save")
-        ui.shows(":2:", ".problem")
+        ui.shows("hello:2", ".problem button")
         ui.fill("Source", source % "3")
         checked(shop.root.put("/scripts/hello", (source % "2").encode()))
         ui.open("scripts", s="hello")
@@ -280,6 +292,7 @@ def scripts(ui, shop):
         assert shop.root.get("/scripts/hello")["source"] == source % "3"
     with ui.test("a module is rolled back and removed, and a trigger is switched off"):
         ui.find("tr", has_text="by root").get_by_role("button").click()
+        ui.click("Use this version")
         ui.shows("return 2", ".editor")
         ui.click("Remove module")
         ui.click("Remove")
@@ -337,6 +350,7 @@ def limited_user(ui, shop):
             tab.shows("Your session has ended", "dialog")
             tab.log_in("tom", "new")
             tab.click("Save")
+            tab.click("Save value")
             tab.shows('"kept": true', "pre")
         with tab.test("logging out forgets the token, and a pasted token logs in"):
             tab.click("More")
@@ -423,6 +437,7 @@ def follower(ui, _shop):
             tab.open("keys", key="k", tab="edit")
             tab.fill("Value", "new")
             tab.click("Save")
+            tab.click("Save value")
             tab.shows("via console", ".facts")
             tab.click("Undo")
             tab.shows("old", "pre")
@@ -818,7 +833,7 @@ def standby(ui, _shop):
 
 
 PARTS = [looks, keyboard, the_way_back, editing, hostile_data, branches, scripts, durability, limited_user, certificate,
-         new_server, follower, voters, kubernetes, many_keys, fleet, large_fleet, standby]
+         new_server, follower, voters, kubernetes, many_keys, fleet, large_fleet, standby, *values.PARTS]
 
 
 def main():

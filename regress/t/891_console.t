@@ -50,7 +50,7 @@ def delivery(server):
     at = server.address
     files = {"/ui/" + f.name: f.read_bytes() for f in pathlib.Path(t4test.SRC_DIR, "console").iterdir()
              if f.suffix in (".html", ".css", ".js", ".svg")}
-    TAP.ok(0 < sum(map(len, files.values())) <= 320000, "the console takes at most 320 KB")
+    TAP.ok(0 < sum(map(len, files.values())) <= 380000, "the console takes at most 380 KB")
     TAP.equal([path for path, content in files.items() if fetch(at, path).body != content
                or gzip.decompress(fetch(at, path, {"Accept-Encoding": "br, gzip"}).body) != content], [],
               "each file arrives intact, plain or compressed, without a login")
@@ -91,6 +91,7 @@ def pages(ui, api):
         ui.press("j", "e")
         ui.fill("Value", "edited")
         ui.press("Control+Enter")
+        ui.click("Save value")
         ui.shows("root via console", ".facts")
         assert api.get(key_path(KEY))["value"] == "edited"
     with ui.test("root disconnects a user, and revokes its tokens"):
@@ -171,8 +172,8 @@ def editing(ui, api):
         ui.open("keys", key="file", tab="edit")
         ui.fill("Value", '{"a": 1,}')
         ui.press("Control+Enter")
-        ui.shows("Replace valid JSON with invalid JSON?", "dialog")
-        ui.press("Enter")
+        ui.shows("replaces valid JSON with invalid JSON", "dialog")
+        ui.press("Enter", "Escape")
         ui.lacks("dialog")
         assert api.get("/keys/file")["value"] == '{"a": 1}'
         ui.click("Save")
@@ -278,7 +279,6 @@ def objects(ui, api):
         ui.fill("Only changes by these managers", "kubectl-set")
         ui.press("Enter")
         ui.lacks("dialog .choice")
-        ui.find("dialog .change summary").click()
         ui.shows("nginx:1.28 → nginx:1.27", "dialog")
         ui.click("Undo these changes")
         ui.shows("Undone", "#toast")
