@@ -1,20 +1,22 @@
 /*
- * era.pml - a recovery replaces a database in its own prefix (src/recover/reseed/seed.c).
+ * era.pml - a recovery begins an era in a database's own prefix (src/log/leadership/era.h).
  *
  * The prefix may have been set back, its last leader may still upload, and two recoveries may run
- * at once or stop at any point.  Each fences the old chain, writes a new one in a higher epoch,
- * swaps the manifest, and then the lock.  Servers start at any time.
+ * at once or stop at any point.  Each fences the old chain.  It then either appends its jump there,
+ * or writes a new chain in a higher epoch and swaps the manifest.  It releases the lock last.  Servers
+ * start at any time, one of them on the old leader's disk, which may have a write that no store has.
  *
  * Properties: a write is acknowledged only in the chain that the manifest names.  No revision is
- * used twice.  No server leads the old chain again.
+ * used twice.  No server leads without the jump, or brings back a write that was given up.
  *
  * Wrong variants:
  *  -DNOFENCE    the old chain gets no fence
  *  -DNOLOOK     the recovery does not check that nobody has led since its fence
  *  -DBLIND      it overwrites the manifest, whatever its version
  *  -DLOCKFIRST  it swaps the lock before the manifest
- *  -DSAMEEPOCH  the new chain continues in the old one's slots
  *  -DOWNJUMP    it jumps only above its own copy
+ *  -DNOJUMPYET  it releases the lock of the old chain before it has appended the jump
+ *  -DNOASIDE    the old disk uploads its last write, although it lacks the era
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -25,7 +27,8 @@
 byte lock_term = 2, lock_version, manifest_term = 2, manifest_version, epoch = OLD;
 bit released;
 byte fence[3], top[3]; /* of each chain: its highest term, and its highest revision */
-bit used[32], begun;
+bit used[32], begun, has_era[3];
+byte unsent; /* the revision that only the old disk has; 0: none */
 
 inline write(term, chain) {
     atomic {
@@ -47,7 +50,10 @@ proctype OldLeader()
     :: atomic { !begun -> lock_term = 1; manifest_term = 1; top[OLD] = 0 } /* set back */
     :: write(2, OLD)
     fi;
-    write(2, OLD) /* a late upload */
+    if
+    :: write(2, OLD) /* a late upload */
+    :: atomic { !begun -> unsent = revision + 1; used[unsent] = 1 }
+    fi
 }
 
 inline swap_manifest() {
@@ -56,7 +62,7 @@ inline swap_manifest() {
         manifest_version == seen_manifest;
 #endif
         manifest_version++; manifest_term = term; epoch = chain;
-        top[chain] = above + JUMP
+        top[chain] = above + JUMP; has_era[chain] = 1
     }
 }
 
@@ -93,20 +99,27 @@ proctype Recovery(byte me)
              manifest_term <= term;
 #endif
     };
+    if
+    :: lock_term == term && !released -> /* we hold the lock, and continue the chain */
+#ifdef NOJUMPYET
+       swap_lock();
+#endif
+       atomic { fence[chain] <= term -> top[chain] = above + JUMP; has_era[chain] = 1 };
+       swap_lock();
+       goto done
+    :: true
+    fi;
     term = term + SKIP;
-#ifdef SAMEEPOCH
-    chain = epoch;
-#else
     chain = me;
-#endif
 #ifdef LOCKFIRST
-    swap_lock(); swap_manifest()
+    swap_lock(); swap_manifest();
 #else
-    swap_manifest(); swap_lock()
+    swap_manifest(); swap_lock();
 #endif
+done: skip
 }
 
-proctype Server()
+proctype Server(bit has_old_disk)
 {
     byte term, chain, revision;
 
@@ -114,11 +127,18 @@ proctype Server()
              lock_term++; lock_version++; released = 0; term = lock_term };
     atomic { manifest_term <= term -> manifest_term = term; manifest_version++; chain = epoch };
     atomic { fence[chain] <= term -> fence[chain] = term };
-    assert(chain != OLD);
+    assert(has_era[chain]);
+#ifdef NOASIDE
+    if
+    :: atomic { has_old_disk && unsent != 0 && fence[chain] <= term -> top[chain] = unsent }
+    :: else
+    fi;
+#endif
+    assert(top[chain] > unsent); /* the chain still ends in what was chosen */
     write(term, chain)
 }
 
 init
 {
-    atomic { run OldLeader(); run Recovery(1); run Recovery(2); run Server(); run Server() }
+    atomic { run OldLeader(); run Recovery(1); run Recovery(2); run Server(0); run Server(1) }
 }
