@@ -574,7 +574,7 @@ def deposed_by_repair_without_leader(d):
         w.t4("store", "repair", "--object-store=" + east.store, "--leadership-lease=1s")
     d.must("its refusal", lambda: d.ledger.write(machine, "") is None and "are on this disk only" in machine.last_log())
     steps = d.operator.look(d.operator.arguments(None))["steps"]
-    yield [steps[0]["action"], steps[-1]["action"]] == ["stop", "start"], "the plan restarts a deposed server that keeps running", steps
+    yield [step["action"] for step in steps] == ["stop", "run"], "the plan stops a deposed server that keeps running", steps
     yield advice_keeps(d, ""), "and its writes are kept"
 
 
