@@ -29,7 +29,7 @@ class ApiServer:
     """Use it in a with statement.  `storage` is the host:port of a t4 server, or URLs."""
 
     def __init__(self, storage, binary=None, options=()):
-        self.storage = storage if "://" in storage else "http://" + storage
+        self.storage = storage
         self.binary, self.options = binary or find(), options
         self.port, self.token = t4test.free_port(), secrets.token_hex(16)
         self.url = "https://127.0.0.1:%d" % self.port
@@ -38,10 +38,15 @@ class ApiServer:
         self.process = None
 
     def __enter__(self):
-        key, tokens, log = (os.path.join(self.directory, name) for name in ("key", "tokens", "log"))
-        subprocess.run(["openssl", "genrsa", "-out", key], check=True, capture_output=True)
-        with open(tokens, "w") as out:
+        subprocess.run(["openssl", "genrsa", "-out", os.path.join(self.directory, "key")], check=True, capture_output=True)
+        with open(os.path.join(self.directory, "tokens"), "w") as out:
             out.write(self.token + ",admin,1,system:masters\n")
+        return self.start(self.storage)
+
+    def start(self, storage):
+        """After stop(), it comes back with the same address and credentials."""
+        key, tokens, log = (os.path.join(self.directory, name) for name in ("key", "tokens", "log"))
+        self.storage = storage if "://" in storage else "http://" + storage
         with open(log, "w") as out:
             self.process = subprocess.Popen(
                 [self.binary, "--etcd-servers=" + self.storage,
@@ -60,10 +65,13 @@ class ApiServer:
             raise t4test.StartError("kube-apiserver did not start:\n" + tail)
         return self
 
-    def __exit__(self, *exception):
+    def stop(self):
         self.process.kill()
         self.process.wait()
-        shutil.rmtree(self.directory)
+
+    def __exit__(self, *exception):
+        self.stop()
+        shutil.rmtree(self.directory, ignore_errors=True)
 
     def is_ready(self):
         try:
@@ -110,7 +118,7 @@ def controllers(kube, publishes_ca=False):
                               input=json.dumps(body), text=True, check=True, stdout=subprocess.PIPE).stdout
 
     kubectl.environment = {"PATH": programs + os.pathsep + os.environ["PATH"], "KUBECONFIG": config, "KUBECACHEDIR": kube.directory}
-    process = subprocess.Popen(
+    process = kubectl.process = subprocess.Popen(
         [programs + "/kube-controller-manager", "--kubeconfig", config, "--secure-port=0", "--leader-elect=false",
          "--controllers=*,-persistentvolume-attach-detach-controller,-node-lifecycle-controller"
          + ("" if publishes_ca else ",-root-ca-certificate-publisher-controller"),

@@ -12,6 +12,10 @@ import grpc
 import t4test
 
 
+def at(server):
+    return ["--endpoints=" + server.address, "--dial-timeout=2m", "--command-timeout=2m"]
+
+
 def start(*words, environment=None, prefix=(), **options):
     clean = {name: value for name, value in os.environ.items() if not name.startswith(("T4_", "ETCD"))}
     return subprocess.Popen([*prefix, t4test.T4.binary, *words], env={**clean, **(environment or {})}, text=True,

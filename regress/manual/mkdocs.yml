@@ -60,7 +60,7 @@ nav:
                   guide/triggers.md, guide/git.md, guide/embedding.md]
       - Deploy: [guide/deploy.md, guide/operator.md, guide/object-store-s3.md, guide/object-store-gcs.md, guide/object-store-azure.md,
                  guide/single-server.md]
-      - Switch to t4: [guide/kubernetes.md, guide/integrations.md, guide/move-from-go.md]
+      - Switch to t4: [guide/kubernetes.md, guide/move-from-kine.md, guide/integrations.md, guide/move-from-go.md]
       - Secure: [guide/users.md, guide/openid.md, guide/seal.md, guide/audit.md]
       - Keep it running: [guide/monitoring.md, guide/tracing.md, guide/space.md, guide/limits.md, guide/lost.md, guide/recovery.md, guide/bucket.md, guide/standby.md,
                           guide/upgrade.md]

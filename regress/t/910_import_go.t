@@ -89,8 +89,8 @@ def damage():
     for name, path, edit, message in (
             ("a gap in the log", log[3], lambda _: None, "entries 4 to 4 are missing"),
             ("a damaged entry", log[-1], flip, "the log is damaged"),
-            ("a newer segment", log[-1], lambda data: b"T4\3" + data[3:], "after 1.1"),
-            ("a newer manifest", manifest, lambda _: b'{"format_version":2}', "after 1.1"),
+            ("a newer segment", log[-1], lambda data: b"T4\3" + data[3:], "run t4 export"),
+            ("a newer manifest", manifest, lambda _: b'{"format_version":2}', "run t4 export"),
             ("a collected log without its manifest", manifest, lambda _: None, "entries 1 to"),
             ("a checkpoint without tables", index, without_tables, "entries 1 to"),
             ("a missing table", table, lambda _: None, table),

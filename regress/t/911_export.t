@@ -17,16 +17,15 @@ from pathlib import Path
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import t4test
-from authtest import FAST, READ, add_user, enable, log_in, password_of
+from authtest import BAD_LOGIN, DENIED, FAST, NO_USER, OK, READ, add_user, auth, enable, log_in, outcome, password_of
 from etcdclient import Client, api
-from transfertest import observe, refuses, report, run
+from foreigntest import StandIn
+from mirrortest import Mirror, content, leases, puts
+from storetest import until
+from transfertest import at, observe, refuses, report, run
 
 TAP = t4test.Tap()
 ROOT = "--user=root:" + password_of("root")
-
-
-def at(server):
-    return ["--endpoints=" + server.address, "--dial-timeout=2m", "--command-timeout=2m"]
 
 
 def state(server):
@@ -140,6 +139,67 @@ def resume():
     TAP.equal(glob.glob("*.work"), [], "no work folder is left")
 
 
+def without_snapshots():
+    """regress/move-in has the real servers."""
+    with t4test.T4([FAST]) as server, StandIn(server) as source, t4test.T4([FAST]) as copy:
+        client = Client(server.start().address)
+        client.txn(success=puts(*[b"/%d" % n for n in range(30)], b"\0", b"a", b"\xff\xff"))
+        client.put(b"held", lease=client.lease_grant(9000, 1).ID)
+        client.put(b"ended", lease=client.lease_grant(9000, 2).ID)
+        client.lease_grant(8000, 3)
+        source.after_page = lambda: client.compact(client.put(b"/busy").header.revision)
+        refuses(TAP, "an export that compactions keep overtaking fails", "3 times in a row", "export", "ranged", *at(source))
+        source.hidden, source.after_page = b"/17", lambda: None
+        refuses(TAP, "so does one that misses a key", "but lists fewer", "export", "ranged", *at(source))
+        TAP.equal(glob.glob("ranged*"), [], "neither leaves a file")
+        TAP.ok("move with t4 export" in Mirror(source.address).refusal(), "--mirror of such a server names t4 export")
+
+        root = enable(server)
+        add_user(root, "alice", (READ, b"a", b"b"))
+        want = content(root)[0] + 1
+        steps = [lambda: root.compact(root.put(b"/before").header.revision), lambda: root.put(b"/after"), lambda: root.lease_revoke(2)]
+        source.hidden, source.after_page = None, lambda: steps and steps.pop(0)()
+        said = report("export", "ranged", ROOT, *at(source))
+        TAP.equal((said["revision"], said["not_taken"]), (want, {"passwords": 2, "lease_deadlines": 3}),
+                  "after one compaction, it starts again at a newer revision")
+        report("import", "ranged", "--data-dir=" + copy.data_dir)
+        Path("password").write_text(password_of("root"))
+        status, _, errors = run("auth", "reset-root", "--data-dir=" + copy.data_dir, "--new-user-password-file=password", FAST)
+        assert status == 0, errors
+        anyone, ours = Client(copy.start().address), log_in(copy, "root")
+        assert until(lambda: ours.range(b"ended").count == 0)
+        TAP.equal(content(ours)[1], [kv for kv in content(root, revision=want)[1] if kv.key != b"ended"],
+                  "the copy has that revision's keys, and the key of an ended lease expires")
+        TAP.ok(content(ours)[0] > content(root)[0], "its revisions continue above the source's")
+        TAP.equal(leases(ours), {1: 9000, 3: 8000}, "it has the other leases")
+        TAP.equal([outcome(anyone, "KV/Range", key=b"a"), outcome(anyone, "Auth/Authenticate", name="alice")],
+                  [NO_USER, BAD_LOGIN], "nobody gets in without a password")
+        auth(ours, "UserChangePassword", name="alice", password=password_of("alice"))
+        TAP.equal([outcome(log_in(copy, "alice"), "KV/Range", key=key) for key in (b"a", b"held")], [OK, DENIED],
+                  "with a new one, a user has the old permissions")
+
+
+def like_kine():
+    with t4test.T4() as server, StandIn(server, is_kine=True) as source:
+        client = Client(server.start().address)
+        # The first page of four keys ends between, and then after, the two keys of one name.
+        client.txn(success=puts(b"/a", b"c1", b"c2", b"c3", b"compact_rev_key", b"cz"))
+        client.put(b"compact_rev_key_apiserver")
+        client.put(b"/a", lease=client.lease_grant(5000, 3660).ID)
+        for _ in range(2):
+            report("export", "kine", *at(source))
+            lines = [json.loads(line) for line in Path("kine").read_text().splitlines()]
+            TAP.equal([(line.get("key"), line.get("version", line.get("ttl"))) for line in lines
+                       if line["type"] in ("lease", "put") and line.get("key") not in ("c1", "c2", "c3")],
+                      [(None, 3660), ("cz", 1), ("compact_rev_key", 7), ("/a", 2)],
+                      "from kine, a lease's id is its TTL, and only the API server's compact_rev_key is kept")
+            client.delete(b"c3")
+        source.counts_all = False
+        status, output, errors = run("export", "-", *at(source))
+        TAP.ok(status == 0 and output.count('"put"') == 1 and "only those that begin with /" in errors,
+               "an older kine gives Kubernetes' keys, with a warning", errors)
+
+
 with tempfile.TemporaryDirectory() as scratch, contextlib.chdir(scratch):
     round_trip()
     filters()
@@ -149,4 +209,6 @@ with tempfile.TemporaryDirectory() as scratch, contextlib.chdir(scratch):
         TAP.skip("no etcd with its tools was built")
     edited_files()
     resume()
+    without_snapshots()
+    like_kine()
 TAP.done()

@@ -16,10 +16,12 @@
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/export_plain.h"
+#include "cli/export_range.h"
 #include "cli/snapshot_command.h"
 #include "cli/transfer_job.h"
 #include "cli/unused.h"
 #include "cli/words.h"
+#include "mirror/remote.h"
 #include "server/progress.h"
 #include "server/run.h"
 #include "server/values.h"
@@ -98,14 +100,16 @@ read_source(struct transfer_job *j, struct client_session *s, struct error *erro
 
     if (f->from == NULL && access(path, F_OK) != 0) {
         job_progress(j, "waiting for the server's snapshot", 0, 0);
-        if (endpoints_connect(s->v, s->queue, &s->client, error) != T4_OK ||
-            snapshot_download(s, path, f->consistency != 0, show_download, j, error) !=
-                T4_OK)
+        if (endpoints_connect(s->v, s->queue, &s->client, error) != T4_OK)
             return error->status;
+        if (snapshot_download(s, path, f->consistency != 0, show_download, j, error) !=
+            T4_OK)
+            return remote_lacks_method(error)
+                       ? export_range(s, j, f->consistency != 0, error)
+                       : error->status;
     }
     j->transfer.options.source.path = path;
-    if (transfer_open(&j->transfer, error) != T4_OK ||
-        transfer_read(&j->transfer, error) != T4_OK)
+    if (job_open(j, error) != T4_OK || transfer_read(&j->transfer, error) != T4_OK)
         return error_wrap(error, "%s", path);
     return T4_OK;
 }
@@ -207,6 +211,9 @@ run_export(struct client_session *s)
     if (f->prune && !plain.is_folder)
         return misused(s->v, "leave it out, or add --format=folder",
                        "--prune is only for an export to a folder");
+    if (f->job.skip_hash_check && f->from == NULL)
+        return misused(s->v, "leave it out, or name the file with --from",
+                       "--skip-hash-check is only for a snapshot file");
     if (format < FORMAT_YAML)
         return export_database(s);
     if (f->from != NULL || f->resume || f->job.progress)
@@ -241,8 +248,8 @@ const struct command export_command = {
     .what = "write a whole database for t4 import, or a prefix for t4 apply",
     .usage = "[--FLAG=VALUE]... PATH",
     .text = "ndjson and snapshot have everything.  yaml, json and folder have only the\n"
-            "keys and values under --prefix.  - is standard output.  The server may be "
-            "etcd.\n",
+            "keys and values under --prefix.  - is standard output.\n"
+            "The server may be etcd, kine, t4db/t4 or another one with etcd's API.\n",
     .flags = export_flags,
     .flags_bytes = sizeof(struct export_flags),
     .takes = TAKES_CLIENT_FLAGS | HAS_OWN_FORMS,

@@ -68,9 +68,7 @@ open_source(struct import *m, struct error *error)
         return status;
     m->source = o->source.store != NULL ? object_url(o->source.store) : o->source.path;
     job_progress(&m->job, "opening the source", 0, 0);
-    return transfer_open(&m->job.transfer, error) == T4_OK
-               ? T4_OK
-               : error_wrap(error, "%s", m->source);
+    return job_open(&m->job, error) == T4_OK ? T4_OK : error_wrap(error, "%s", m->source);
 }
 
 /* --- the target --------------------------------------------------------------------- */
@@ -168,7 +166,6 @@ finish(void *job, struct error *error)
 static t4_status
 restore(struct import *m, struct snapshot_file *snapshot, struct error *error)
 {
-    const struct import_flags *f = m->job.v->flags;
     const struct run_options *o = &m->options;
     struct snapshot_restore_options options = {
         .env = env_posix(),
@@ -187,10 +184,6 @@ restore(struct import *m, struct snapshot_file *snapshot, struct error *error)
         .arg = &m->job,
     };
 
-    if (f->keep_revisions)
-        snapshot_bump(snapshot, 0);
-    else
-        snapshot_jump(snapshot, f->above_revision);
     job_progress(&m->job, "sorting versions", 0, 0);
     return snapshot_restore(snapshot, &options, &m->job.restored, error);
 }
@@ -198,7 +191,7 @@ restore(struct import *m, struct snapshot_file *snapshot, struct error *error)
 /* --- the command -------------------------------------------------------------------- */
 
 static t4_status
-convert(struct import *m, bool dry_run, struct error *error)
+convert(struct import *m, const struct import_flags *f, struct error *error)
 {
     struct transfer *t = &m->job.transfer;
     const char *path = job_join(&m->job, t->options.work_dir, "/snapshot");
@@ -214,9 +207,14 @@ convert(struct import *m, bool dry_run, struct error *error)
         snapshot = converted;
         unlink(path);
     }
+    if (status == T4_OK && f->keep_revisions)
+        snapshot_bump(snapshot, 0);
+    else if (status == T4_OK)
+        snapshot_jump(snapshot, f->above_revision);
     if (status == T4_OK)
-        status = dry_run ? snapshot_check(snapshot, error) : restore(m, snapshot, error);
-    if (status == T4_OK && dry_run)
+        status =
+            f->dry_run ? snapshot_check(snapshot, error) : restore(m, snapshot, error);
+    if (status == T4_OK && f->dry_run)
         job_report(&m->job, stdout);
     snapshot_close(converted);
     return status;
@@ -251,7 +249,7 @@ run_import(struct import *m, const struct import_flags *f, struct error *error)
     if (status == T4_OK && has_target(m))
         status = reserve_target(m, f->dry_run, error);
     if (status == T4_OK)
-        status = convert(m, f->dry_run, error);
+        status = convert(m, f, error);
     job_end(&m->job, status != T4_OK);
     if (o->source.store != NULL)
         object_close(o->source.store);

@@ -24,6 +24,7 @@
 #include "cli/server_task.h"
 #include "cli/words.h"
 #include "format/codec/codec.h"
+#include "mirror/remote.h"
 #include "server/progress.h"
 #include "server/run.h"
 
@@ -277,6 +278,9 @@ save_to(struct saving *v)
             printf("Server version %s\n", v->version);
         return EXIT_OK;
     }
+    if (remote_lacks_method(&error))
+        error_hint(&error,
+                   "this server has no snapshots; use t4 export --format=snapshot FILE");
     return complain(v->s->v, &error, EXIT_FAILED);
 }
 

@@ -56,6 +56,7 @@ job_begin(struct transfer_job *j, const char *work_dir, const char *how_to_resum
     t4_status status;
 
     j->transfer.options.filter = j->flags->filter;
+    j->transfer.options.skip_hash_check = j->flags->skip_hash_check;
     j->transfer.options.work_dir = work_dir;
     j->transfer.options.progress = job_progress;
     j->transfer.options.arg = j;
@@ -71,6 +72,18 @@ job_begin(struct transfer_job *j, const char *work_dir, const char *how_to_resum
         close(j->lock);
         j->lock = -1;
     }
+    return status;
+}
+
+t4_status
+job_open(struct transfer_job *j, struct error *error)
+{
+    t4_status status = transfer_open(&j->transfer, error);
+
+    if (status == T4_OK && j->flags->skip_hash_check && j->transfer.snapshot == nullptr)
+        command_warn(
+            j->v,
+            "--skip-hash-check has no effect, because the source is not a snapshot");
     return status;
 }
 
@@ -189,6 +202,8 @@ job_report(const struct transfer_job *j, FILE *out)
                                             : "reused versions",
                j->transfer.reused);
     report_omissions(&r, &j->transfer);
+    if (j->used_range)
+        report_line(&r, "never taken: the history, because this server has no snapshots");
     report_end(&r);
     progress_hold(true);
     fwrite(text->data, 1, text->len, out);

@@ -282,7 +282,12 @@ begin(struct mirror *m, struct error *error)
     while (record.phase != MIRROR_FOLLOWING && copy_first(m, error) != T4_OK)
         if (++m->session == m->access.n_endpoints || m->stopping ||
             error->status == T4_E_PRECONDITION)
-            return remote_explain(error);
+            return remote_lacks_method(error)
+                       ? error_hint(error,
+                                    "only etcd can be mirrored; from kine or t4db/t4, "
+                                    "move with t4 export FILE, and t4 import FILE into "
+                                    "an empty directory and store")
+                       : remote_explain(error);
     return T4_OK;
 }
 

@@ -89,6 +89,14 @@ remote_explain(struct error *error)
     return error->status;
 }
 
+bool
+remote_lacks_method(const struct error *error)
+{
+    return error->code == GRPC_STATUS_UNIMPLEMENTED ||
+           (error->code == GRPC_STATUS_UNKNOWN &&
+            strstr(error->message, " is not supported") != nullptr);
+}
+
 /* --- calls -------------------------------------------------------------------------- */
 
 t4_status

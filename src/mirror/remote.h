@@ -30,6 +30,8 @@ t4_status remote_access_load(struct remote_access *a, const struct mirror_settin
 void remote_access_free(struct remote_access *a);
 /* Adds a hint if etcd has denied access.  Returns its status. */
 t4_status remote_explain(struct error *error);
+/* True if a call has failed because the server lacks its method.  kine then answers UNKNOWN. */
+bool remote_lacks_method(const struct error *error);
 
 /* Free *out with remote_free(), which accepts NULL. */
 t4_status remote_ask(struct client *c, const char *method, const void *request,

@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "node/blocking.h"
+#include "server/from_snapshot.h"
 #include "server/owner.h"
 #include "server/run.h"
 
@@ -34,13 +35,19 @@ open_existing_store(struct reset *r, struct error *error)
 {
     const struct settings *set = &r->options->set;
     struct node_directory_view directory;
+    char *built_in = env_path(set->place.data_dir, "store");
+    /* Until its first start, an imported database is only in the built-in store. */
+    bool needs_directory =
+        set->place.object_store == NULL &&
+        !(data_dir_is_unused(set->place.data_dir) && access(built_in, F_OK) == 0);
     t4_status status = T4_OK;
 
-    if (set->place.object_store == NULL)
+    mem_free(built_in);
+    if (needs_directory)
         status = node_directory_look(env_posix(), set->place.data_dir, &directory, error);
     if (status == T4_OK)
         status = backends_open_store(&r->backends, &r->options->backends, error);
-    if (status != T4_OK || set->place.object_store == NULL)
+    if (status != T4_OK || needs_directory)
         return status;
     status = object_head(r->backends.store, slice_str(CLUSTER_KEY),
                          OBJECT_RETRY(set->lead.timeout_ns), NULL, error);

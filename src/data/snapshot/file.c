@@ -197,6 +197,7 @@ snapshot_revision_decode(struct t4_slice key, int64_t *revision, uint64_t *sub,
 /* Versions by key, newest first, each with a flag for tombstones. */
 struct versions {
     struct sort *sort;
+    uint64_t n; /* orders them, because a revision may have two records of a key */
     struct buffer ikey, order;
 };
 
@@ -218,7 +219,7 @@ add_version(struct versions *vs, struct t4_slice key, struct t4_slice value,
     buffer_append_u8(&vs->ikey, SPACE_KEYS);
     buffer_append_slice(&vs->ikey, kv.key);
     buffer_clear(&vs->order);
-    record_key_encode(&vs->order, buffer_slice(&vs->ikey), (uint64_t)*revision);
+    record_key_encode(&vs->order, buffer_slice(&vs->ikey), ++vs->n);
     return sort_add(vs->sort, buffer_slice(&vs->order), slice_of(&flag, 1), error);
 }
 

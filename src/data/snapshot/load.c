@@ -6,6 +6,9 @@
  * attachment (space l), sorted separately.  Leases, users, roles and the compacted
  * revision go to space s.  Everything in l and s has the stamp of the checkpoint's one entry.
  *
+ * A transaction of etcd can put and delete one key, in either order.  A checkpoint has one
+ * version per key and revision, so the last record counts, as in data/txn.
+ *
  * The file is not trusted: whatever t4 could not store or return is refused, and the
  * report names its revision.
  *
@@ -15,6 +18,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/encode.h"
 #include "base/env/task.h"
 #include "base/memory.h"
@@ -25,6 +29,9 @@
 #include "data/snapshot/snapshot.h"
 #include "data/sort/sort.h"
 #include "format/entry.h"
+
+/* Ends each key in the sort of versions, so that the last record of a revision comes first. */
+constexpr size_t POSITION_BYTES = 8;
 
 enum phase { PHASE_KEYS, PHASE_ATTACHMENTS, PHASE_SYSTEM };
 
@@ -42,6 +49,8 @@ struct load {
     size_t next_module_record;
 
     enum phase phase;
+    struct t4_slice ahead_key, ahead_value; /* the next record of `keys`; empty: none */
+    struct buffer version_key, version_value;
     struct buffer current; /* internal key of the last version returned */
     bool compacted_given;
     size_t next_lease;
@@ -228,15 +237,13 @@ check_version(int64_t revision, uint64_t sub, bool tombstone, const struct key_v
     return T4_OK;
 }
 
-static t4_status
-add_record(struct load *l, struct sort *to, struct t4_slice ikey, const struct version *v,
-           struct error *error)
+static void
+encode_record(struct load *l, struct t4_slice ikey, const struct version *v)
 {
     buffer_clear(&l->key);
     record_key_encode(&l->key, ikey, v->stamp);
     buffer_clear(&l->value);
     record_value_encode(&l->value, buffer_slice(&l->key), v);
-    return sort_add(to, buffer_slice(&l->key), buffer_slice(&l->value), error);
 }
 
 /*
@@ -288,7 +295,10 @@ add_version(struct load *l, const struct revisions_record *r, struct error *erro
     buffer_clear(&l->ikey);
     buffer_append_u8(&l->ikey, SPACE_KEYS);
     buffer_append_slice(&l->ikey, r->kv.key);
-    return add_record(l, l->keys, buffer_slice(&l->ikey), &v, error);
+    encode_record(l, buffer_slice(&l->ikey), &v);
+    put_u64be(buffer_reserve(&l->key, POSITION_BYTES), ~l->n_records);
+    l->key.len += POSITION_BYTES;
+    return sort_add(l->keys, buffer_slice(&l->key), buffer_slice(&l->value), error);
 }
 
 static t4_status
@@ -436,6 +446,8 @@ load_free(struct load *l)
     loaded_accounts_free(&l->accounts);
     accounts_unref(l->decoded_accounts);
     catalog_unref(l->catalog);
+    buffer_free(&l->version_key);
+    buffer_free(&l->version_value);
     buffer_free(&l->current);
     buffer_free(&l->scratch);
     buffer_free(&l->ikey);
@@ -471,12 +483,18 @@ load_accounts(struct load *l)
 static void
 encode_beside(struct load *l, struct t4_slice ikey, struct t4_slice value)
 {
-    struct version v = {.stamp = CHECKPOINT_SEED_INDEX, .value = value};
+    encode_record(l, ikey,
+                  &(struct version){.stamp = CHECKPOINT_SEED_INDEX, .value = value});
+}
 
-    buffer_clear(&l->key);
-    record_key_encode(&l->key, ikey, v.stamp);
-    buffer_clear(&l->value);
-    record_value_encode(&l->value, buffer_slice(&l->key), &v);
+static struct version
+version_of(struct t4_slice value)
+{
+    struct version v;
+    bool decoded = record_value_decode(value, &v);
+
+    CHECK(decoded); /* we have encoded it, and the sort has checksums */
+    return v;
 }
 
 /* Called for a key's newest version: if it has a lease, notes the attachment. */
@@ -484,11 +502,9 @@ static t4_status
 note_attachment(struct load *l, struct t4_slice ikey, struct t4_slice value,
                 struct error *error)
 {
-    struct version v;
+    struct version v = version_of(value);
     uint8_t id[8];
 
-    if (!record_value_decode(value, &v))
-        return error_set(error, T4_E_INTERNAL, "a record that was just made is damaged");
     if (v.lease == 0 || (v.flags & VERSION_TOMBSTONE) || !lease_exists(l, v.lease))
         return T4_OK;
     put_u64be(id, (uint64_t)v.lease);
@@ -502,15 +518,52 @@ note_attachment(struct load *l, struct t4_slice ikey, struct t4_slice value,
 }
 
 static t4_status
+read_ahead(struct load *l, struct error *error)
+{
+    t4_status status = sort_next(l->keys, &l->ahead_key, &l->ahead_value, error);
+
+    l->ahead_key.len = status == T4_OK ? l->ahead_key.len - POSITION_BYTES : 0;
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+/*
+ * Reads all records of the next key and revision, and keeps the last one.  *is_void: the
+ * revision has created the key and deleted it again.
+ */
+static t4_status
+merge_records(struct load *l, bool *is_void, struct error *error)
+{
+    t4_status status = T4_OK;
+    bool is_deleted;
+
+    if (l->ahead_key.len == 0)
+        return T4_E_NOTFOUND;
+    buffer_clear(&l->version_key);
+    buffer_append_slice(&l->version_key, l->ahead_key);
+    buffer_clear(&l->version_value);
+    buffer_append_slice(&l->version_value, l->ahead_value);
+    is_deleted = version_of(l->ahead_value).flags & VERSION_TOMBSTONE;
+    while (status == T4_OK && slice_equal(l->ahead_key, buffer_slice(&l->version_key))) {
+        *is_void = is_deleted && version_of(l->ahead_value).version == 1;
+        status = read_ahead(l, error);
+    }
+    return status;
+}
+
+static t4_status
 next_version(struct load *l, struct t4_slice *key, struct t4_slice *value,
              struct error *error)
 {
-    t4_status status = sort_next(l->keys, key, value, error);
+    t4_status status = l->version_key.len == 0 ? read_ahead(l, error) : T4_OK;
     struct t4_slice ikey;
     uint64_t stamp;
 
+    for (bool is_void = true; is_void && status == T4_OK;)
+        status = merge_records(l, &is_void, error);
     if (status != T4_OK)
         return status;
+    *key = buffer_slice(&l->version_key);
+    *value = buffer_slice(&l->version_value);
     if (!record_key_decode(*key, &l->scratch, &ikey, &stamp))
         return error_set(error, T4_E_INTERNAL, "a record that was just made is damaged");
     if (slice_equal(ikey, buffer_slice(&l->current)))

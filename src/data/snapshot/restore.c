@@ -145,12 +145,8 @@ write_state(struct restore *r, struct load *l, struct snapshot_restored *out,
     r->records = load_source(l);
     r->all = out->records;
     task_step(task_current(), "writing to the store", TASK_RECORDS, r->all);
-    status =
-        checkpoint_seed(r->claim.log, &seed, (struct sst_source){next_record, r}, error);
-    /* The writer reports INVALID for a record that does not follow the one before it. */
-    if (status == T4_E_INVALID && error->hint[0] == '\0')
-        error_hint(error, "the snapshot has two records for the same key and revision");
-    return status;
+    return checkpoint_seed(r->claim.log, &seed, (struct sst_source){next_record, r},
+                           error);
 }
 
 t4_status

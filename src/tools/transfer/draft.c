@@ -128,12 +128,15 @@ draft_add_version(struct draft *d, const struct revisions_record *r, struct erro
     if (!r->tombstone && (kv->create_revision < 1 ||
                           kv->create_revision > kv->mod_revision || kv->version < 1))
         return refuse(r, "has an impossible create_revision or version", error);
-    if (is_selected(d, kv->key))
-        return sort_add(d->by_key,
-                        newest_first(&d->key, kv->key, (uint64_t)kv->mod_revision),
-                        pack(&d->value, r), error);
-    d->transfer->omitted[OMIT_PREFIX]++;
-    return T4_OK;
+    if (!is_selected(d, kv->key)) {
+        d->transfer->omitted[OMIT_PREFIX]++;
+        return T4_OK;
+    }
+    /* A transaction of etcd can both put and delete a key, and its last record counts. */
+    newest_first(&d->key, kv->key, (uint64_t)kv->mod_revision);
+    put_u64be(buffer_reserve(&d->key, 8), ~(uint64_t)r->sub);
+    d->key.len += 8;
+    return sort_add(d->by_key, buffer_slice(&d->key), pack(&d->value, r), error);
 }
 
 static uint64_t
@@ -314,8 +317,6 @@ select_version(struct draft *d, struct t4_slice packed, int64_t superseded,
     int64_t revision = r.kv.mod_revision;
     bool current = superseded == INT64_MAX && !r.tombstone;
 
-    if (revision == superseded)
-        return refuse(&r, "changes the same key twice", error);
     if (revision > d->revision)
         return refuse(&r, "is above the database's revision", error);
     if (!r.tombstone && revision <= d->indexed_revision &&
@@ -349,16 +350,21 @@ finish_versions(struct draft *d, struct error *error)
     struct t4_slice encoded, packed;
     struct buffer key = {0};
     uint64_t revision = 0, done = 0;
+    uint32_t sub = 0;
     t4_status status = T4_OK;
 
     while (status == T4_OK &&
            (status = sort_next(d->by_key, &encoded, &packed, error)) == T4_OK) {
+        struct revisions_record r = unpack(packed);
         int64_t superseded = (int64_t)revision;
 
         if (newest_first_next(encoded, &key, &revision))
             superseded = INT64_MAX;
         show_progress(d->transfer, "checking versions", ++done, 0);
-        status = select_version(d, packed, superseded, error);
+        status = r.kv.mod_revision == superseded && r.sub == sub
+                     ? refuse(&r, "has the same key twice with the same \"sub\"", error)
+                     : select_version(d, packed, superseded, error);
+        sub = r.sub;
     }
     buffer_free(&key);
     buffer_clear(&d->key);
@@ -386,6 +392,10 @@ next_version(void *state, struct revisions_record *r, struct error *error)
         return refuse(r, "has two changes with the same \"sub\"", error);
     buffer_clear(&d->key);
     buffer_append_slice(&d->key, position);
+    if (d->renumbers)
+        r->sub = r->kv.mod_revision == d->given_revision ? d->given_sub + 1 : 0;
+    d->given_revision = r->kv.mod_revision;
+    d->given_sub = r->sub;
     return T4_OK;
 }
 

@@ -46,10 +46,10 @@ fetch_json(struct go_bucket *b, const char *key, json_t **out, struct error *err
     if (status != T4_OK)
         return status;
     *out = json_loadb((const char *)b->object.data, b->object.len, 0, NULL);
-    if (json_integer_value(json_object_get(*out, "format_version")) > 1)
-        return error_set(error, T4_E_UNSUPPORTED,
-                         "%s is from a release after 1.1, which this t4 cannot read",
-                         key);
+    if (json_integer_value(json_object_get(*out, "format_version")) > 1) {
+        go_refuse_release(error);
+        return error_wrap(error, "%s", key);
+    }
     if (!json_is_integer(json_object_get(*out, "revision")))
         return error_set(error, T4_E_CORRUPT, "%s is damaged", key);
     return T4_OK;

@@ -28,6 +28,16 @@ reader_big_endian(struct byte_reader *r, size_t bytes)
     return n;
 }
 
+/* For a log or a checkpoint in a newer format. */
+static inline t4_status
+go_refuse_release(struct error *error)
+{
+    error_set(error, T4_E_UNSUPPORTED,
+              "a release after 1.1 wrote it, and t4 cannot read that format");
+    return error_hint(
+        error, "run t4 export FILE against the bucket's running server, and import FILE");
+}
+
 /* --- go_table.c --------------------------------------------------------------------- */
 
 /* Adds each record under newest_first(key, stamp).  CORRUPT does not fill *error. */

@@ -248,9 +248,11 @@ go_read_segment(struct go_state *s, struct t4_slice segment, uint64_t overruled,
 
     reader_bytes(&in, 4 + 8);
     first = reader_big_endian(&in, 8);
+    if (!in.bad && slice_has_prefix(segment, slice_str("T4")) && segment.data[2] > 2 &&
+        segment.data[3] == '\n')
+        return go_refuse_release(error);
     if (in.bad || !(is_old || slice_has_prefix(segment, slice_str("T4\2\n"))))
-        return error_set(error, T4_E_CORRUPT,
-                         "the segment is damaged, or from a release after 1.1");
+        return error_set(error, T4_E_CORRUPT, "the segment is damaged");
     status = first < overruled ? check_gap(s, first, error) : T4_OK;
     while (status == T4_OK && reader_left(&in) > 0) {
         uint64_t length = reader_big_endian(&in, 4);

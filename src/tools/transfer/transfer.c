@@ -33,7 +33,8 @@ transfer_open(struct transfer *t, struct error *error)
     }
     /* A snapshot begins with the number of its first page. */
     return get_u64le(start) == 0
-               ? snapshot_open(env_posix(), path, false, &t->snapshot, error)
+               ? snapshot_open(env_posix(), path, t->options.skip_hash_check,
+                               &t->snapshot, error)
                : T4_OK;
 }
 

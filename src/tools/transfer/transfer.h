@@ -27,6 +27,7 @@ struct transfer_filter {
 struct transfer_options {
     struct transfer_place source;
     struct transfer_filter filter;
+    bool skip_hash_check; /* of a snapshot */
     const char *work_dir; /* for sorting, and for what a later attempt reuses */
     /* `step` is a literal.  `all` is 0 if it is unknown.  May be NULL. */
     void (*progress)(void *arg, const char *step, uint64_t done, uint64_t all);
@@ -51,7 +52,7 @@ struct transfer {
     struct snapshot_content content;
     uint64_t omitted[OMISSIONS];
     uint64_t reused; /* downloads or written versions from an earlier attempt */
-    /* One of these is the source. */
+    /* One of these is the source, unless the caller fills the draft itself (draft.h). */
     struct snapshot_file *snapshot;
     struct go_bucket *bucket;
     FILE *lines;
