@@ -10,7 +10,7 @@
 #include "log/leadership/recovery.h"
 #include "site_bed.h"
 
-constexpr int64_t ABOVE = INT64_C(1) << 40; /* a copy that was given up has reached it */
+constexpr int64_t ABOVE = INT64_C(1) << 50; /* a copy that was given up has reached it */
 
 static const char *const stories[] = {"w", "wwlw", "wwcw", "wwc", "wwwcawl", "wwws"};
 static struct entry stored; /* the last one of the store, before the era */
