@@ -408,6 +408,25 @@ base64_vectors_of_rfc_4648(void **state)
     }
 }
 
+/* Long inputs take another path than the RFC's vectors.  OpenSSL does the decoding. */
+static void
+base64_of_every_length_decodes(void **)
+{
+    uint8_t bytes[300];
+
+    for (size_t n = 0; n < sizeof bytes; n++) {
+        struct buffer text = {}, back = {};
+
+        for (size_t i = 0; i < n; i++)
+            bytes[i] = (uint8_t)(i * 37 + n);
+        base64_append(&text, slice_of(bytes, n));
+        assert_true(base64_decode(&back, buffer_slice(&text)));
+        assert_true(slice_equal(buffer_slice(&back), slice_of(bytes, n)));
+        buffer_free(&text);
+        buffer_free(&back);
+    }
+}
+
 static void
 utf8_is_told_from_other_bytes(void **state)
 {
@@ -500,6 +519,7 @@ main(void)
         cmocka_unit_test(damaged_record_keys),
         cmocka_unit_test(damaged_record_values),
         cmocka_unit_test(base64_vectors_of_rfc_4648),
+        cmocka_unit_test(base64_of_every_length_decodes),
         cmocka_unit_test(utf8_is_told_from_other_bytes),
         cmocka_unit_test(regions_share_blocks_until_they_lie_idle),
     };

@@ -60,13 +60,56 @@ utf8_append(struct buffer *out, uint32_t character)
     return n > 0;
 }
 
+/* OpenSSL 3 encodes one digit at a time, which would be most of the cost of a list. */
+#ifdef __x86_64__
+#define VECTOR_BYTES 32
+#define VECTOR_CODE [[gnu::target("avx2")]]
+#define HAS_VECTORS __builtin_cpu_supports("avx2")
+#else
+#define VECTOR_BYTES 16
+#define VECTOR_CODE
+#define HAS_VECTORS (__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__)
+#endif
+
+typedef uint32_t vector_words [[gnu::vector_size(VECTOR_BYTES)]];
+typedef int8_t vector_bytes [[gnu::vector_size(VECTOR_BYTES)]];
+
+/* Encodes all but the last few bytes, and returns how many it has taken. */
+VECTOR_CODE static size_t
+base64_encode_most(uint8_t *to, struct t4_slice s)
+{
+    vector_bytes order, v;
+    size_t done = 0;
+
+    /* Each word gets three bytes, the first of them highest. */
+#pragma GCC unroll 32
+    for (int i = 0; i < VECTOR_BYTES; i++)
+        order[i] = (int8_t)(i / 4 * 3 + (i % 4 == 3 ? 0 : 2 - i % 4));
+    for (; s.len - done >= sizeof v; done += sizeof v / 4 * 3, to += sizeof v) {
+        vector_words w;
+
+        memcpy(&v, s.data + done, sizeof v);
+        w = (vector_words)__builtin_shuffle(v, order);
+        v = (vector_bytes)((w >> 18 & 0x3f) | (w >> 4 & 0x3f00) | (w << 10 & 0x3f0000) |
+                           (w << 24 & 0x3f000000));
+        v += 'A' - ((v > 51) & ('z' + 1 - '0')) + ((v > 25) & ('a' - 'Z' - 1)) -
+             ((v > 61) & ('9' + 1 - '+')) + ((v > 62) & ('/' - '+' - 1));
+        memcpy(to, &v, sizeof v);
+    }
+    return done;
+}
+
 void
 base64_append(struct buffer *out, struct t4_slice s)
 {
     uint8_t *to = buffer_reserve(out, s.len / 3 * 4 + 5);
+    size_t done = s.len >= VECTOR_BYTES && HAS_VECTORS ? base64_encode_most(to, s) : 0;
 
     CHECK(s.len < INT_MAX / 4 * 3);
-    out->len += (size_t)EVP_EncodeBlock(to, s.data, (int)s.len);
+    if (done < s.len)
+        out->len +=
+            done / 3 * 4 + (size_t)EVP_EncodeBlock(to + done / 3 * 4, s.data + done,
+                                                   (int)(s.len - done));
 }
 
 /* Converts between the two alphabets, so that one's digits are invalid in the other. */

@@ -5,86 +5,129 @@
  */
 #include "base/json_writer.h"
 
+#include <endian.h>
 #include <stdarg.h>
 #include <stdio.h>
 
 #include "base/encode.h"
 
-#define EACH_BYTE(c) (UINT64_C(0x0101010101010101) * (c))
+/*
+ * Lists consist of little else than these calls.  So each reserves its room once, and then
+ * writes through a pointer.
+ */
+constexpr size_t SLACK = 32;      /* for punctuation, an escape or a number */
+constexpr size_t USUAL_NAME = 32; /* bytes */
 
-static bool
+typedef int8_t bytes16 [[gnu::vector_size(16)]];
+
+static inline bool
 is_plain(uint8_t c)
 {
-    return c >= ' ' && c < 0x7f && c != '"' && c != '\\';
+    static const bool plain[256] = {
+        [' ' ... '!'] = true, ['#' ... '['] = true, [']' ... '~'] = true};
+
+    return plain[c];
 }
 
-/* Returns how many bytes at the start are ASCII that needs no escape. */
-static size_t
-plain_length(const uint8_t *p, size_t n)
+/* Copies the ASCII at the start that needs no escape, and returns its length.  It may write n bytes. */
+static inline size_t
+copy_plain(uint8_t *to, const uint8_t *from, size_t n)
 {
     size_t i = 0;
 
-    for (uint64_t word; n - i >= sizeof word; i += sizeof word) {
-        memcpy(&word, p + i, sizeof word);
-        /* Each term sets the high bit of a byte that fails one of the tests of is_plain(). */
-        if (((word - EACH_BYTE(' ')) | (word + EACH_BYTE(1)) | word |
-             ((word ^ EACH_BYTE('"')) - EACH_BYTE(1)) |
-             ((word ^ EACH_BYTE('\\')) - EACH_BYTE(1))) &
-            EACH_BYTE(0x80))
-            break;
+    for (bytes16 v; n - i >= sizeof v; i += sizeof v) {
+        uint8_t special[sizeof v];
+        uint64_t low, high;
+
+        memcpy(&v, from + i, sizeof v);
+        memcpy(to + i, &v, sizeof v);
+        v = (v < ' ') | (v == 0x7f) | (v == '"') | (v == '\\'); /* 0x80 is negative */
+        memcpy(special, &v, sizeof v);
+        memcpy(&low, special, 8);
+        memcpy(&high, special + 8, 8);
+        if ((low | high) != 0)
+            return i + (size_t)(low != 0 ? __builtin_ctzll(le64toh(low))
+                                         : 64 + __builtin_ctzll(le64toh(high))) /
+                           8;
     }
-    while (i < n && is_plain(p[i]))
-        i++;
+    for (; i < n && is_plain(from[i]); i++)
+        to[i] = from[i];
     return i;
 }
 
-static void
-append_string(struct buffer *out, struct t4_slice s)
+/* Ends the text at `to`, and returns that place with room for n more bytes. */
+static inline uint8_t *
+make_room(struct buffer *out, const uint8_t *to, size_t n)
 {
-    static const char hex[] = "0123456789abcdef";
-    size_t plain = 0; /* where the bytes begin that are not copied yet */
-
-    buffer_append_u8(out, '"');
-    for (size_t i = 0, n; i<s.len; i += n> 0 ? n : 1) {
-        uint8_t c = s.data[i];
-
-        if (is_plain(c)) {
-            n = plain_length(s.data + i, s.len - i);
-            continue;
-        }
-        n = c < 0x80 ? 1 : utf8_length(s.data + i, s.len - i);
-        if (n > 0 && c != '"' && c != '\\' && !utf8_is_control(s.data + i))
-            continue;
-        buffer_append(out, s.data + plain, i - plain);
-        plain = i + (n > 0 ? n : 1);
-        c = s.data[plain - 1];
-        if (n == 0)
-            buffer_append_text(out, "\xef\xbf\xbd");
-        else if (c == '"' || c == '\\')
-            buffer_append(out, (uint8_t[]){'\\', c}, 2);
-        else /* a value may consist of nothing else, so printf would be too slow */
-            buffer_append(out, (char[]){'\\', 'u', '0', '0', hex[c >> 4], hex[c & 15]},
-                          6);
-    }
-    if (s.len > plain)
-        buffer_append(out, s.data + plain, s.len - plain);
-    buffer_append_u8(out, '"');
+    out->len = (size_t)(to - out->data);
+    return buffer_reserve(out, n + SLACK);
 }
 
+/* Returns false if the text is not UTF-8, unless it `repairs` that. */
 static bool
+append_string(struct buffer *out, struct t4_slice s, bool repairs)
+{
+    uint8_t *to = buffer_reserve(out, s.len + SLACK);
+
+    *to++ = '"';
+    for (size_t i = 0, n; i < s.len; i += n) {
+        const uint8_t *p = s.data + i;
+
+        if (is_plain(*p)) {
+            to += n = copy_plain(to, p, s.len - i);
+            continue;
+        }
+        to = make_room(out, to, s.len - i);
+        n = *p < 0x80 ? 1 : utf8_length(p, s.len - i);
+        if (*p == '"' || *p == '\\') {
+            *to++ = '\\';
+            *to++ = *p;
+        } else if (n == 0 && !repairs) {
+            return false;
+        } else if (n == 0) {
+            to = mempcpy(to, "\xef\xbf\xbd", 3);
+            n = 1;
+        } else if (utf8_is_control(p)) {
+            hex_write(mempcpy(to, "\\u00", 4), p + n - 1, 1);
+            to += 6;
+        } else {
+            to = mempcpy(to, p, n);
+        }
+    }
+    *to++ = '"';
+    out->len = (size_t)(to - out->data);
+    return true;
+}
+
+static inline bool
 needs_comma(uint8_t last)
 {
     return last != '{' && last != '[' && last != ':' && last != ',' && last != ' ' &&
            last != '\n' && last != '\0';
 }
 
+/* Afterwards the buffer has room for a number. */
 static void
 begin_value(struct buffer *out, const char *name)
 {
-    if (out->len > 0 && needs_comma(out->data[out->len - 1]))
-        buffer_append_u8(out, ',');
-    if (name != NULL) {
-        append_string(out, slice_str(name));
+    uint8_t *to = buffer_reserve(out, USUAL_NAME + SLACK);
+    size_t n = 0;
+
+    if (out->len > 0 && needs_comma(to[-1])) {
+        *to++ = ',';
+        out->len++;
+    }
+    if (name == nullptr)
+        return;
+    *to++ = '"';
+    for (uint8_t c; n < USUAL_NAME && is_plain(c = (uint8_t)name[n]); n++)
+        to[n] = c;
+    if (name[n] == '\0') {
+        memcpy(to + n, "\":", 2);
+        out->len += n + 3;
+    } else {
+        append_string(out, slice_str(name), true);
+        buffer_reserve(out, SLACK);
         buffer_append_u8(out, ':');
     }
 }
@@ -101,7 +144,8 @@ jw_raw(struct buffer *out, const char *name, struct t4_slice json)
 void
 jw_object(struct buffer *out, const char *name)
 {
-    jw_raw(out, name, slice_str("{"));
+    begin_value(out, name);
+    buffer_append_u8(out, '{');
 }
 
 void
@@ -113,7 +157,8 @@ jw_object_end(struct buffer *out)
 void
 jw_array(struct buffer *out, const char *name)
 {
-    jw_raw(out, name, slice_str("["));
+    begin_value(out, name);
+    buffer_append_u8(out, '[');
 }
 
 void
@@ -126,7 +171,7 @@ void
 jw_string(struct buffer *out, const char *name, struct t4_slice text)
 {
     begin_value(out, name);
-    append_string(out, text);
+    append_string(out, text, true);
 }
 
 void
@@ -161,8 +206,21 @@ jw_bytes(struct buffer *out, const char *name, struct t4_slice bytes)
 {
     char longer[64];
 
-    snprintf(longer, sizeof longer, "%s_base64", name);
+    strcpy(mempcpy(longer, name, strnlen(name, sizeof longer - sizeof "_base64")),
+           "_base64");
     jw_base64(out, longer, bytes);
+}
+
+void
+jw_string_or_bytes(struct buffer *out, const char *name, struct t4_slice bytes)
+{
+    size_t start = out->len;
+
+    begin_value(out, name);
+    if (append_string(out, bytes, false))
+        return;
+    out->len = start;
+    jw_bytes(out, name, bytes);
 }
 
 void
@@ -177,27 +235,28 @@ jw_bool(struct buffer *out, const char *name, bool value)
     jw_raw(out, name, slice_str(value ? "true" : "false"));
 }
 
-/* Lists are mostly numbers, and printf would take most of their time. */
 static void
 write_integer(struct buffer *out, const char *name, uint64_t value, bool is_signed,
               bool is_quoted)
 {
     bool is_negative = is_signed && (int64_t)value < 0;
-    char text[24], *end = text + sizeof text, *p = end;
+    size_t digits = 1;
+    uint8_t *to;
 
     if (is_negative)
         value = -value;
-    if (is_quoted)
-        *--p = '"';
-    do
-        *--p = (char)('0' + value % 10);
-    while ((value /= 10) > 0);
-    if (is_negative)
-        *--p = '-';
-    if (is_quoted)
-        *--p = '"';
+    for (uint64_t limit = 10; digits < 20 && value >= limit; limit *= 10)
+        digits++;
     begin_value(out, name);
-    buffer_append(out, p, (size_t)(end - p));
+    to = out->data + out->len;
+    if (is_quoted)
+        *to++ = '"';
+    if (is_negative)
+        *to++ = '-';
+    for (size_t i = digits; i-- > 0; value /= 10)
+        to[i] = (uint8_t)('0' + value % 10);
+    to[digits] = '"';
+    out->len = (size_t)(to - out->data) + digits + is_quoted;
 }
 
 void

@@ -24,6 +24,8 @@ void jw_printf(struct buffer *out, const char *name, const char *format, ...)
 void jw_base64(struct buffer *out, const char *name, struct t4_slice bytes);
 /* Any bytes, without loss, as the member NAME_base64. */
 void jw_bytes(struct buffer *out, const char *name, struct t4_slice bytes);
+/* The member NAME if the bytes are UTF-8, and otherwise NAME_base64. */
+void jw_string_or_bytes(struct buffer *out, const char *name, struct t4_slice bytes);
 void jw_null(struct buffer *out, const char *name);
 void jw_bool(struct buffer *out, const char *name, bool value);
 void jw_number(struct buffer *out, const char *name, int64_t value);

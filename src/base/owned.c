@@ -1,5 +1,8 @@
 /*
- * owned.c - each piece is a separate allocation, linked from a header before the root.
+ * owned.c - a list of blocks, linked from a header before the root.
+ *
+ * A report has several small pieces for each item, so those share blocks.  A new block is as
+ * large as all earlier small pieces, so a small struct wastes little.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -7,14 +10,23 @@
 
 #include "base/memory.h"
 
-struct piece {
-    struct piece *next;
-    _Alignas(16) uint8_t data[];
+#ifdef __SANITIZE_ADDRESS__
+constexpr size_t SMALL_PIECE = 0; /* a shared block would hide overflows */
+#else
+constexpr size_t SMALL_PIECE = 1024;
+#endif
+constexpr size_t BLOCK_MAX = 16 << 10;
+
+struct block {
+    struct block *next;
+    alignas(16) uint8_t data[];
 };
 
 struct owned {
-    struct piece *pieces;
-    _Alignas(16) uint8_t data[];
+    struct block *blocks;
+    uint8_t *unused; /* in the newest shared block */
+    size_t room, small_bytes;
+    alignas(16) uint8_t data[];
 };
 
 void *
@@ -33,14 +45,30 @@ owned_of(void *root)
     return container_of(root, struct owned, data);
 }
 
+static void *
+add_block(struct owned *o, size_t n)
+{
+    struct block *b = mem_zalloc(sizeof *b + n);
+
+    b->next = o->blocks;
+    o->blocks = b;
+    return b->data;
+}
+
 void *
 owned_add(struct owned *o, size_t n)
 {
-    struct piece *p = mem_zalloc(sizeof *p + n);
-
-    p->next = o->pieces;
-    o->pieces = p;
-    return p->data;
+    if (n == 0 || n > SMALL_PIECE)
+        return add_block(o, n);
+    n = (n + 15) / 16 * 16;
+    o->small_bytes += n;
+    if (n > o->room) {
+        o->room = o->small_bytes < BLOCK_MAX ? o->small_bytes : BLOCK_MAX;
+        o->unused = add_block(o, o->room);
+    }
+    o->room -= n;
+    o->unused += n;
+    return o->unused - n;
 }
 
 struct t4_slice
@@ -61,11 +89,11 @@ owned_free(void *root)
     if (root == NULL)
         return;
     o = owned_of(root);
-    while (o->pieces != NULL) {
-        struct piece *p = o->pieces;
+    while (o->blocks != NULL) {
+        struct block *b = o->blocks;
 
-        o->pieces = p->next;
-        mem_free(p);
+        o->blocks = b->next;
+        mem_free(b);
     }
     mem_free(o);
 }

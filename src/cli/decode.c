@@ -345,15 +345,6 @@ manager_of(const struct decoder *d, const struct t4_row *before,
 
 /* --- documents ---------------------------------------------------------------------- */
 
-static void
-write_text_or_bytes(struct buffer *out, const char *name, struct t4_slice bytes)
-{
-    if (utf8_valid(bytes))
-        jw_string(out, name, bytes);
-    else
-        jw_bytes(out, name, bytes);
-}
-
 /* An object names itself.  Any other value needs its key beside it. */
 static enum decoded_as
 append_document(struct buffer *json, const struct documents *out,
@@ -370,14 +361,14 @@ append_document(struct buffer *json, const struct documents *out,
     }
     jw_object(json, NULL);
     if (!out->value_only || as == DECODED_FAILED)
-        write_text_or_bytes(json, "key", row->key);
+        jw_string_or_bytes(json, "key", row->key);
     decoded_write_name(json, out->decoder, row->key, row->value);
     if (as == DECODED_FAILED)
         jw_text(json, "decode_error", error.message);
     if (as == DECODED_JSON)
         jw_raw(json, "decoded", buffer_slice(&value));
     else if (decoded_allows_raw(out->decoder, as))
-        write_text_or_bytes(json, "value", row->value);
+        jw_string_or_bytes(json, "value", row->value);
     jw_object_end(json);
     buffer_free(&value);
     return as;

@@ -109,7 +109,7 @@ add_bytes(struct buffer *out, const char *name, struct t4_slice text, size_t max
         return;
     if (text.len > max)
         text = shorten(out, name, text, max);
-    (utf8_valid(text) ? jw_string : jw_bytes)(out, name, text);
+    jw_string_or_bytes(out, name, text);
 }
 
 static void

@@ -5,6 +5,7 @@
  */
 #include "api/grpc/gateway_int.h"
 #include "api/protojson/protojson.h"
+#include "base/env/pages.h"
 #include "base/json_writer.h"
 #include "base/memory.h"
 
@@ -39,11 +40,15 @@ gateway_append_message(struct buffer *out, const struct gateway_request *q,
 {
     bool in_stream = (q->shape & MANY_RESPONSES) != 0;
     void *copy;
+    struct t4_slice wire = message_bytes(message, &copy);
 
+    if (out->data == nullptr) { /* most messages grow by less than this */
+        out->capacity = 2 * wire.len;
+        out->data = pages_alloc_huge(out->capacity);
+    }
     if (in_stream)
         jw_object(out, NULL);
-    protojson_write(out, in_stream ? "result" : NULL, q->response,
-                    message_bytes(message, &copy));
+    protojson_write(out, in_stream ? "result" : NULL, q->response, wire);
     if (in_stream)
         buffer_append(out, "}\n", 2);
     mem_free(copy);

@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "api/grpc/grpc_int.h"
-#include "base/memory.h"
+#include "base/env/pages.h"
 
 /* A piece up to this size is copied: three of the core's inlined slices. */
 #define COPY_MAX ((size_t)3 * GRPC_SLICE_INLINED_SIZE)
@@ -28,7 +28,7 @@ message_bytes(const grpc_byte_buffer *b, void **copy)
         return slice_of("", 0);
     if (in->count == 1)
         return slice_of(GRPC_SLICE_START_PTR(in->slices[0]), in->length);
-    p = *copy = mem_alloc(in->length);
+    p = *copy = pages_alloc_huge(in->length);
     for (size_t i = 0; i < in->count; i++) {
         memcpy(p, GRPC_SLICE_START_PTR(in->slices[i]), GRPC_SLICE_LENGTH(in->slices[i]));
         p += GRPC_SLICE_LENGTH(in->slices[i]);

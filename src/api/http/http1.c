@@ -20,7 +20,7 @@
 
 /* Of a request and its response together: the longest token, and 8 KiB for the rest. */
 #define HEADER_BYTES ((size_t)24 << 10)
-#define SEND_BYTES ((size_t)64 << 10) /* of a large chunk, per turn */
+#define SEND_BYTES ((size_t)64 << 10) /* of a large body or chunk, per turn */
 
 /*
  * Two features of later versions of the library.  They are given by number, and chosen at
@@ -227,8 +227,9 @@ make_response(struct exchange *x)
         response = MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, 1024, read_output,
                                                      x, NULL);
     else if (x->out.len > HTTP_SMALL_BYTES)
-        response = MHD_create_response_from_callback(x->out.len, HTTP_SMALL_BYTES,
-                                                     read_output, x, NULL);
+        response = MHD_create_response_from_callback(
+            x->out.len, x->out.len > 4 * SEND_BYTES ? SEND_BYTES : HTTP_SMALL_BYTES,
+            read_output, x, NULL);
     else
         response = MHD_create_response_from_buffer(x->out.len, x->out.data,
                                                    MHD_RESPMEM_MUST_COPY);

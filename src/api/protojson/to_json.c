@@ -1,13 +1,16 @@
 /*
  * to_json.c - writes a message in wire format as JSON, without unpacking it.
  *
- * Fields may come in any order, so each takes one pass over its message's tags.
+ * Fields may come in any order, so we first note where each one is.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/protojson/protojson.h"
+#include "base/assert.h"
 #include "base/json_writer.h"
 #include "format/wire/decode.h"
+
+constexpr unsigned FIELDS_MAX = 64; /* of a message */
 
 static void
 write_value(struct buffer *out, const char *name, const ProtobufCFieldDescriptor *f,
@@ -44,35 +47,45 @@ is_omitted(const ProtobufCFieldDescriptor *f, const struct wire_field *value)
 }
 
 static void
-write_field(struct buffer *out, const ProtobufCFieldDescriptor *f, struct t4_slice wire)
+write_list(struct buffer *out, const ProtobufCFieldDescriptor *f, struct t4_slice wire)
 {
-    bool repeated = f->label == PROTOBUF_C_LABEL_REPEATED;
     struct byte_reader reader = reader_of(wire);
-    struct wire_field value, last = {0};
+    struct wire_field value;
 
-    while (wire_next_field(&reader, &value)) {
-        if (value.number != f->id)
-            continue;
-        if (repeated && last.number == 0)
-            jw_array(out, f->name);
-        if (repeated)
+    jw_array(out, f->name);
+    while (wire_next_field(&reader, &value))
+        if (value.number == f->id)
             write_value(out, NULL, f, &value);
-        last = value;
-    }
-    if (last.number == 0)
-        return;
-    if (repeated)
-        jw_array_end(out);
-    else if (!is_omitted(f, &last))
-        write_value(out, f->name, f, &last);
+    jw_array_end(out);
 }
 
 void
 protojson_write(struct buffer *json, const char *name,
                 const ProtobufCMessageDescriptor *type, struct t4_slice wire)
 {
+    const ProtobufCFieldDescriptor *fields = type->fields, *f;
+    struct byte_reader reader = reader_of(wire);
+    struct wire_field value, last[FIELDS_MAX];
+    uint64_t present = 0;
+
+    CHECK(type->n_fields <= FIELDS_MAX);
+    while (wire_next_field(&reader, &value)) {
+        /* Most messages number their fields from 1, without gaps. */
+        if (value.number - 1 >= type->n_fields ||
+            (f = &fields[value.number - 1])->id != value.number)
+            f = protobuf_c_message_descriptor_get_field(type, value.number);
+        if (f != nullptr) {
+            last[f - fields] = value;
+            present |= UINT64_C(1) << (f - fields);
+        }
+    }
     jw_object(json, name);
-    for (unsigned i = 0; wire.len > 0 && i < type->n_fields; i++)
-        write_field(json, &type->fields[i], wire);
+    for (; present != 0; present &= present - 1) {
+        f = &fields[__builtin_ctzll(present)];
+        if (f->label == PROTOBUF_C_LABEL_REPEATED)
+            write_list(json, f, wire);
+        else if (!is_omitted(f, &last[f - fields]))
+            write_value(json, f->name, f, &last[f - fields]);
+    }
     jw_object_end(json);
 }

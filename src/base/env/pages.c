@@ -15,6 +15,7 @@
 
 /* Linux cuts a request off at the device's read-ahead, and this is the default. */
 #define REQUEST_BYTES (128u << 10)
+#define ALWAYS_MAPPED (32u << 20) /* by malloc() */
 
 static uintptr_t
 page_of(const void *p)
@@ -48,6 +49,17 @@ pages_zalloc(size_t n)
 
     if (from < to)
         madvise((void *)from, to - from, MADV_DONTNEED);
+    return p;
+}
+
+void *
+pages_alloc_huge(size_t n)
+{
+    char *p = mem_alloc(n);
+
+    /* A smaller block may be part of the heap, where the advice would outlive it. */
+    if (n >= ALWAYS_MAPPED)
+        madvise((void *)page_of(p), (uintptr_t)p + n - page_of(p), MADV_HUGEPAGE);
     return p;
 }
 

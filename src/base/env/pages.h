@@ -18,6 +18,8 @@ void pages_request(const void *p, size_t n);
 
 /* As mem_zalloc(), for a large struct that is mostly unused: pages cost nothing until written. */
 void *pages_zalloc(size_t n);
+/* As mem_alloc(), for megabytes that will be filled at once: huge pages save most faults. */
+void *pages_alloc_huge(size_t n);
 /* Has malloc() take blocks of this size or more from the system, which returns them untouched. */
 void pages_map_blocks_from(size_t bytes);
 

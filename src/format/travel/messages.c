@@ -458,16 +458,26 @@ encode_bytes(struct buffer *out, const struct field *f, struct t4_slice bytes)
     buffer_append_slice(out, bytes);
 }
 
+/* Most structs are short, so we leave one byte for the length, and move the longer ones. */
 static void
 encode_struct(struct buffer *out, const struct field *f, const void *s)
 {
-    struct buffer inner = {0};
+    size_t before = out->len, start, n, more;
 
     if (s == NULL)
         return;
-    encode(&inner, f->type, s);
-    encode_bytes(out, f, buffer_slice(&inner));
-    buffer_free(&inner);
+    buffer_append_varint(out, f->number << 3 | 2);
+    buffer_append_u8(out, 0);
+    start = out->len;
+    encode(out, f->type, s);
+    n = out->len - start;
+    if ((more = varint_size(n) - 1) > 0) {
+        buffer_reserve(out, 10);
+        memmove(out->data + start + more, out->data + start, n);
+    }
+    out->len = start - 1;
+    buffer_append_varint(out, n);
+    out->len = n == 0 && f->kind == INLINE ? before : out->len + n;
 }
 
 static void
