@@ -20,6 +20,7 @@ import t4test
 from authtest import outcome, request
 from clustertest import Cluster, wait_for
 from etcdclient import api
+from resttest import Rest
 
 tap = t4test.Tap()
 pki.cert()
@@ -85,6 +86,10 @@ def large_delete(leader, b, c):
 
 def leases_and_locks(leader, b, c):
     one, two = b.client.lease_grant(600).ID, c.client.lease_grant(600).ID
+    before = storetest.metric(c, "t4_forwarded_requests_total")
+    tap.equal(([int(item["id"], 16) for item in Rest(c).items("/leases", limit=1) if item["ttl"] == 600][-2:],
+               storetest.metric(c, "t4_forwarded_requests_total") - before),
+              (sorted([one, two]), len(Rest(leader).items("/leases"))), "a follower gets a page of leases with one request")
     stream = c.client.keep_alive()
     tap.equal(stream.ask(one).TTL, 600, "a follower renews a lease")
     held = call(b, "Lock/Lock", name=b"lock", lease=one)

@@ -25,6 +25,7 @@ struct tls_session;
 struct service;
 struct service_request;
 struct ProtobufCMessage;
+struct ProtobufCMessageUnknownField;
 
 struct grpc_api_options {
     struct service *service; /* owned by the caller; must outlive the API */
@@ -83,6 +84,10 @@ void grpc_api_leaderless(struct grpc_api *api);
  */
 void grpc_call_direct(struct service *s, const char *method,
                       const struct ProtobufCMessage *message, struct service_request *r);
+/* For the fields that t4 adds to etcd's messages.  A missing one is NULL, or 0. */
+const struct ProtobufCMessageUnknownField *
+grpc_extra_field(const struct ProtobufCMessage *m, uint32_t number);
+uint64_t grpc_extra_number(const struct ProtobufCMessage *m, uint32_t number);
 
 /* Appends the call metrics. The signature suits http_add_metrics(). */
 void grpc_api_render_metrics(void *api, struct buffer *out);

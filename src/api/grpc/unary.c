@@ -6,6 +6,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/grpc/grpc_int.h"
+#include "data/lease/lease.h"
 #include "pb/etcd/rpc.pb-c.h"
 #include "pb/t4pb/server.pb-c.h"
 
@@ -83,12 +84,30 @@ lease_time_to_live(struct call *c, const ProtobufCMessage *message)
     call_submit(c, SERVICE_LEASE_TIME_TO_LIVE);
 }
 
+const ProtobufCMessageUnknownField *
+grpc_extra_field(const ProtobufCMessage *m, uint32_t number)
+{
+    for (size_t i = 0; i < m->n_unknown_fields; i++)
+        if (m->unknown_fields[i].tag == number)
+            return &m->unknown_fields[i];
+    return nullptr;
+}
+
+uint64_t
+grpc_extra_number(const ProtobufCMessage *m, uint32_t number)
+{
+    const ProtobufCMessageUnknownField *f = grpc_extra_field(m, number);
+
+    if (f == nullptr || f->wire_type != PROTOBUF_C_WIRE_TYPE_VARINT)
+        return 0;
+    return reader_varint(&(struct byte_reader){f->data, f->data + f->len, false});
+}
+
 void
 lease_leases(struct call *c, const ProtobufCMessage *m)
 {
-    (void)m;
-    if (!c->is_direct) /* only REST asks for pages */
-        c->request.node.lease.limit = 0;
+    c->request.node.lease.id = (int64_t)grpc_extra_number(m, LEASE_FIRST_FIELD);
+    c->request.node.lease.limit = (uint32_t)grpc_extra_number(m, LEASE_LIMIT_FIELD);
     call_submit(c, SERVICE_LEASE_LEASES);
 }
 

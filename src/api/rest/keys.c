@@ -32,16 +32,19 @@ lists_etag(const char *header, const char *etag)
 static void
 send_key(struct rest_call *c, const t4_kv *kv)
 {
+    struct buffer json = {};
     char etag[32];
 
     snprintf(etag, sizeof etag, ETAG_FORMAT, kv->mod_revision);
     rest_header(c, "ETag", "%s", etag);
-    if (lists_etag(rest_text(c->in, "If-None-Match"), etag))
+    if (lists_etag(rest_text(c->in, "If-None-Match"), etag)) {
         c->status = 304;
-    else if (rest_bool(c->in, "raw"))
+    } else if (rest_bool(c->in, "raw")) {
         rest_send(c, kv->value);
-    else
-        rest_set_kv(&c->view, c->out, kv);
+    } else {
+        rest_write_kv(&c->view, &json, nullptr, kv);
+        rest_set_whole(c, &json);
+    }
 }
 
 static void

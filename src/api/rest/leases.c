@@ -5,15 +5,12 @@
  */
 #include <inttypes.h>
 
+#include "api/grpc/grpc.h"
 #include "api/rest/route.h"
+#include "base/json_writer.h"
 #include "base/memory.h"
 #include "data/lease/lease.h"
 #include "pb/etcd/rpc.pb-c.h"
-
-#define KEYS_IN_LIST 3u
-/* Each lease of a page costs a request that returns all its keys. */
-#define PAGE_LEASES 1000
-#define PAGE_KEYS 100000u
 
 typedef Etcdserverpb__LeaseTimeToLiveResponse Lease;
 
@@ -39,15 +36,24 @@ look_up(struct rest_call *c, int64_t id)
 }
 
 static void
-describe(json_t *o, const Lease *l, size_t max_keys)
+describe(struct buffer *out, int64_t id, const Lease *l, size_t max_keys)
 {
-    set_times(o, l->id, l->grantedttl, l->ttl);
-    rest_set_int(o, "count", (int64_t)l->n_keys);
-    for (size_t i = 0; i < l->base.n_unknown_fields; i++)
-        if (l->base.unknown_fields[i].tag == LEASE_RESTS_FIELD)
-            rest_set_bool(o, "rests", true);
-    for (size_t i = 0; i < l->n_keys && i < max_keys; i++)
-        rest_add_bytes(o, "keys", rest_from_pb(l->keys[i]));
+    uint64_t count = grpc_extra_number(&l->base, LEASE_COUNT_FIELD);
+    size_t n = l->n_keys < max_keys ? l->n_keys : max_keys;
+    struct t4_slice *keys = mem_alloc(n * sizeof *keys);
+
+    jw_object(out, nullptr);
+    rest_write_id(out, "id", id);
+    jw_number(out, "ttl", l->grantedttl);
+    jw_number(out, "left", l->ttl > 0 ? l->ttl : 0);
+    if (grpc_extra_number(&l->base, LEASE_RESTS_FIELD))
+        jw_bool(out, "rests", true);
+    jw_u64(out, "count", count > 0 ? count : l->n_keys);
+    for (size_t i = 0; i < n; i++)
+        keys[i] = rest_from_pb(l->keys[i]);
+    rest_write_keys(out, keys, n);
+    jw_object_end(out);
+    mem_free(keys);
 }
 
 static int
@@ -59,51 +65,87 @@ by_id(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+static const Etcdserverpb__LeaseLeasesResponse *
+ask_for_page(struct rest_call *c, int64_t first)
+{
+    Etcdserverpb__LeaseLeasesRequest q = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
+    struct buffer id = {}, limit = {};
+    const void *response;
+
+    buffer_append_varint(&id, (uint64_t)first);
+    buffer_append_varint(&limit, (uint64_t)rest_int(c->in, "limit"));
+    q.base.n_unknown_fields = 2;
+    q.base.unknown_fields = (ProtobufCMessageUnknownField[]){
+        {LEASE_FIRST_FIELD, PROTOBUF_C_WIRE_TYPE_VARINT, id.len, id.data},
+        {LEASE_LIMIT_FIELD, PROTOBUF_C_WIRE_TYPE_VARINT, limit.len, limit.data}};
+    response = rest_rpc(c, "/etcdserverpb.Lease/LeaseLeases", &q.base,
+                        &etcdserverpb__lease_leases_response__descriptor);
+    buffer_free(&id);
+    buffer_free(&limit);
+    return response;
+}
+
+/* False: the status has no details. */
+static bool
+add_with_details(struct rest_call *c, const Etcdserverpb__LeaseStatus *s)
+{
+    const ProtobufCMessageUnknownField *f =
+        grpc_extra_field(&s->base, LEASE_DETAILS_FIELD);
+    const Lease *l = nullptr;
+
+    if (f != nullptr)
+        l = rest_unpack_part(
+            c, reader_counted(&(struct byte_reader){f->data, f->data + f->len, false}),
+            &etcdserverpb__lease_time_to_live_response__descriptor);
+    if (l != nullptr)
+        describe(&c->items, s->id, l, LEASE_PAGE_KEYS);
+    return l != nullptr;
+}
+
+/* During an upgrade, the leader may send all ids in any order, without details. */
 static void
 list_leases(struct rest_call *c)
 {
-    Etcdserverpb__LeaseLeasesRequest q = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
-    Etcdserverpb__LeaseLeasesResponse *all;
-    struct service_request r = {0};
+    const Etcdserverpb__LeaseLeasesResponse *m;
     struct rest_page page;
-    size_t i = 0, keys = 0;
+    size_t i = 0;
 
-    if (!rest_page(c, &page))
+    if (!rest_page(c, &page) || (m = ask_for_page(c, page.other)) == nullptr)
         return;
-    /* The wire has no such fields, so a follower gets all leases from its leader. */
-    r.node.lease.id = page.other;
-    r.node.lease.limit = (uint32_t)rest_int(c->in, "limit") + 1;
-    all = rest_rpc_with(c, &r, "/etcdserverpb.Lease/LeaseLeases", &q.base,
-                        &etcdserverpb__lease_leases_response__descriptor);
-    if (all == NULL || all->n_leases == 0)
-        return;
-    qsort(all->leases, all->n_leases, sizeof *all->leases, by_id);
-    while (i < all->n_leases && (uint64_t)all->leases[i]->id < (uint64_t)page.other)
+    while (i < m->n_leases && add_with_details(c, m->leases[i]))
         i++;
-    for (int64_t n = 0; i < all->n_leases; i++, n++) {
-        const Lease *l;
+    if (i == 0 && m->n_leases > 0) {
+        qsort(m->leases, m->n_leases, sizeof *m->leases, by_id);
+        while (i < m->n_leases && (uint64_t)m->leases[i]->id < (uint64_t)page.other)
+            i++;
+        for (int64_t n = 0, keys = 0; i < m->n_leases && n < rest_int(c->in, "limit") &&
+                                      n < LEASE_PAGE_MAX && keys < REST_LIMIT_MAX;
+             i++, n++) {
+            const Lease *l = look_up(c, m->leases[i]->id);
 
-        if (n == rest_int(c->in, "limit") || n == PAGE_LEASES || keys > PAGE_KEYS) {
-            rest_set_next(c, (struct rest_page){.other = all->leases[i]->id});
-            return;
+            if (l == nullptr)
+                return;
+            if (l->grantedttl > 0)
+                describe(&c->items, l->id, l, LEASE_PAGE_KEYS);
+            keys += (int64_t)l->n_keys;
         }
-        if ((l = look_up(c, all->leases[i]->id)) == NULL)
-            return;
-        if (l->grantedttl > 0)
-            describe(rest_add(c->out, "items"), l, KEYS_IN_LIST);
-        keys += l->n_keys;
     }
+    if (i < m->n_leases)
+        rest_set_next(c, (struct rest_page){.other = m->leases[i]->id});
 }
 
 static void
 get_lease(struct rest_call *c)
 {
     const Lease *l = look_up(c, rest_int(c->in, "id"));
+    struct buffer json = {};
 
-    if (l != NULL && l->grantedttl > 0)
-        describe(c->out, l, REST_LIMIT_MAX);
-    else if (l != NULL)
+    if (l != NULL && l->grantedttl > 0) {
+        describe(&json, l->id, l, REST_LIMIT_MAX);
+        rest_set_whole(c, &json);
+    } else if (l != NULL) {
         rest_fail_service(c, ETCD_LEASE_NOT_FOUND, NULL);
+    }
 }
 
 static void

@@ -10,6 +10,7 @@
 #include <ctype.h>
 
 #include "api/rest/keys_int.h"
+#include "base/json_writer.h"
 
 #define BATCH_KEYS 1000u
 #define PAGE_BYTES (4u << 20)
@@ -25,11 +26,9 @@ struct listing {
     struct selection *selection; /* may be NULL */
     bool counts_selected;
 
-    json_t *page;
-    struct buffer
-        written;    /* the wire form of the last items, which the page still lacks */
-    json_t *folder; /* the last item, if it is a folder */
-    int64_t room;   /* for more items */
+    struct buffer folder; /* the last item, which is not written yet; or empty */
+    int64_t in_folder;    /* its keys so far */
+    int64_t room;         /* for more items */
     int64_t scanned, selected;
     size_t bytes;
     bool lacks_memory; /* so the page ends early */
@@ -59,27 +58,24 @@ is_search(const struct listing *l)
 }
 
 static void
-add_written(struct listing *l)
+add_to_folder(struct listing *l, int64_t keys)
 {
-    if (l->written.len > 0)
-        rest_add_bytes(l->page, "items", buffer_slice(&l->written));
-    buffer_clear(&l->written);
-}
-
-static json_t *
-add_item(struct listing *l, size_t bytes)
-{
-    add_written(l);
-    l->room--;
-    l->bytes += bytes;
-    return rest_add(l->page, "items");
+    l->in_folder += keys;
+    l->scanned += keys;
 }
 
 static void
-add_to_folder(struct listing *l, int64_t keys)
+end_folder(struct listing *l)
 {
-    rest_set_int(l->folder, "count", rest_int(l->folder, "count") + keys);
-    l->scanned += keys;
+    struct buffer *out = &l->call->items;
+
+    if (l->folder.len == 0)
+        return;
+    jw_object(out, nullptr);
+    jw_string_or_bytes(out, "prefix", buffer_slice(&l->folder));
+    jw_i64(out, "count", l->in_folder);
+    jw_object_end(out);
+    l->folder.len = 0;
 }
 
 /* Returns false if the key belongs on the next page. */
@@ -91,11 +87,11 @@ take_key(struct listing *l, const t4_kv *kv)
     const uint8_t *cut = NULL;
     bool matches = true;
 
-    if (l->folder != NULL && slice_has_prefix(kv->key, rest_bytes(l->folder, "prefix"))) {
+    if (l->folder.len > 0 && slice_has_prefix(kv->key, buffer_slice(&l->folder))) {
         add_to_folder(l, 1);
         return true;
     }
-    l->folder = NULL;
+    end_folder(l);
     if (is_full(l))
         return false;
     l->scanned++;
@@ -112,21 +108,17 @@ take_key(struct listing *l, const t4_kv *kv)
         cut = memmem(name.data, name.len, l->delimiter.data, l->delimiter.len);
     }
     if (cut != NULL) {
-        size_t n = (size_t)(cut - kv->key.data) + l->delimiter.len;
-
-        l->folder = add_item(l, n);
-        rest_set_bytes(l->folder, "prefix", slice_of(kv->key.data, n));
-        rest_set_int(l->folder, "count", 1);
-    } else if (matches && rest_write_kv(&l->call->view, &l->written, kv)) {
+        buffer_append(&l->folder, kv->key.data,
+                      (size_t)(cut - kv->key.data) + l->delimiter.len);
+        l->in_folder = 1;
+        l->room--;
+        l->bytes += l->folder.len;
+    } else if (matches) {
         size_t preview = l->call->view.preview;
 
+        rest_write_kv(&l->call->view, &l->call->items, nullptr, kv);
         l->room--;
         l->bytes += kv->key.len + (kv->value.len < preview ? kv->value.len : preview);
-    } else if (matches) {
-        json_t *item = add_item(l, kv->key.len);
-
-        rest_set_kv(&l->call->view, item, kv);
-        l->bytes += rest_bytes(item, "value").len;
     }
     return true;
 }
@@ -142,7 +134,7 @@ static bool
 skip_folder(struct listing *l)
 {
     struct rest_range rest = l->unread;
-    struct t4_slice end = rest_prefix(l->call, rest_bytes(l->folder, "prefix")).end;
+    struct t4_slice end = rest_prefix(l->call, buffer_slice(&l->folder)).end;
     int64_t count;
 
     continue_at(l, end);
@@ -179,9 +171,8 @@ take_batch(struct listing *l)
         l->unread.key.len = 0;
     }
     owned_free(batch);
-    add_written(l);
     l->lacks_memory = !rest_hold(l->call, (uint64_t)(room - l->room), l->bytes - bytes);
-    return l->folder == NULL || l->unread.key.len == 0 || skip_folder(l);
+    return l->folder.len == 0 || l->unread.key.len == 0 || skip_folder(l);
 }
 
 /* The first page counts the remaining keys, and the tokens carry that number along. */
@@ -192,6 +183,7 @@ fill_page(struct listing *l, const struct rest_page *token, int64_t *remaining)
          cost += l->scan.is_from_store ? STORE_BATCH_COST : 1)
         if (!take_batch(l))
             return false;
+    end_folder(l);
     *remaining = 0;
     if (l->unread.key.len == 0 || is_search(l))
         return true;
@@ -209,7 +201,6 @@ describe_page(const struct listing *l, int64_t remaining)
 {
     struct rest_call *c = l->call;
 
-    CHECK(json_object_update(c->out, l->page) == 0);
     rest_set_int(c->out, "revision", l->scan.at.revision);
     rest_set_int(c->out, "remaining", remaining);
     if (l->scan.at.time_ms != 0)
@@ -242,13 +233,11 @@ read_page(struct listing *l, const struct rest_page *token)
         return;
     }
     set_lower_case(&l->match, rest_bytes(c->in, "match"));
-    l->page = json_object(); /* not c->out, which a fallback to the store empties */
     if (fill_page(l, token, &remaining))
         describe_page(l, remaining);
-    json_decref(l->page);
     buffer_free(&l->match);
     buffer_free(&l->name);
-    buffer_free(&l->written);
+    buffer_free(&l->folder);
 }
 
 static void

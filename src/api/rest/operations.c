@@ -109,12 +109,12 @@ run(struct job *job)
     struct background *b = container_of(job, struct background, job);
     struct rest_call *c = b->call;
     struct rest_operations *all = c->rest->operations;
-    struct buffer response = {0};
+    struct buffer response;
 
     c->route->handle(c);
-    rest_render(&response,
-                c->problem != PROBLEM_NONE ? rest_problem_fields : c->route->response,
-                c->out);
+    response =
+        rest_render(c->problem != PROBLEM_NONE ? rest_problem_fields : c->route->response,
+                    c->out, &c->items);
     mutex_lock(&all->lock);
     while (all->bytes > 0 && all->bytes + response.len > KEPT_BYTES &&
            forget_oldest(all, &b->tenant))

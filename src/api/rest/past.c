@@ -5,6 +5,7 @@
  */
 #include "api/rest/report_int.h"
 #include "base/encode.h"
+#include "base/json_writer.h"
 
 #define HOUR_MS 3600000
 
@@ -35,20 +36,19 @@ add_version(struct rest_call *c, const t4_report *r, size_t i)
 {
     const t4_difference *d = r->changes[i];
     const t4_kv *previous = i + 1 < r->n_changes ? r->changes[i + 1]->after : NULL;
-    json_t *o = rest_add(c->out, "items");
+    struct rest_item item = rest_item_begin(&c->view, &c->items, nullptr);
 
-    rest_set_int(o, "revision", d->revision);
-    rest_set_text(o, "op", d->after != NULL ? "put" : "delete");
-    rest_set_int(o, "version", d->after != NULL ? d->after->version : 0);
-    if (d->after != NULL && d->after->lease != 0)
-        rest_set_int(o, "lease", d->after->lease);
-    rest_set_object(&c->view, o, rest_bytes(c->in, "key"),
-                    d->after != NULL ? d->after : previous);
-    report_set_value(c, o, "value", "decoded", d->after);
-    rest_set_fields(&c->view, o, "fields", previous, d->after);
+    jw_i64(item.out, "revision", d->revision);
+    jw_text(item.out, "op", d->after != NULL ? "put" : "delete");
+    jw_i64(item.out, "version", d->after != NULL ? d->after->version : 0);
+    rest_write_id(item.out, "lease", d->after != NULL ? d->after->lease : 0);
+    report_write_value(&item, "value", "decoded", d->after);
+    rest_write_object(&item, d->key, d->after != NULL ? d->after : previous);
+    rest_write_fields(&item, "fields", previous, d->after);
     if (d->after != NULL)
-        rest_examine(&c->view, o, T4_WRITE_ROUTINE, previous, d->after);
-    report_set_author(o, report_author(r, d->revision));
+        rest_examine(&item, T4_WRITE_ROUTINE, previous, d->after);
+    report_write_author(&item, report_author(r, d->revision));
+    rest_item_end(&item);
 }
 
 /* With `decode`, the report's last version may be there only for comparison. */
@@ -89,52 +89,59 @@ get_history(struct rest_call *c)
 /* --- differences -------------------------------------------------------------------- */
 
 static void
-count_one(json_t *o, const char *name)
-{
-    rest_set_int(o, name, rest_int(o, name) + 1);
-}
-
-static void
 add_difference(struct rest_call *c, const t4_difference *d, const t4_transaction *t)
 {
-    struct t4_slice user = t != NULL ? t->user : slice_str("");
-    json_t *o;
+    struct rest_item item = rest_item_begin(&c->view, &c->items, nullptr);
 
-    if ((d->before == NULL && d->after == NULL) ||
-        (rest_has(c->in, "user") && !slice_equal(rest_bytes(c->in, "user"), user)))
-        return;
-    o = rest_add(c->out, "items");
-    report_name_change(c, o, d);
+    report_name_change(&item, d);
+    report_write_sides(&item, "before", "after", d);
     if (d->same)
-        rest_set_bool(o, "same", true);
+        jw_bool(item.out, "same", true);
     if (d->writes > 0) {
-        rest_set_int(o, "operations", d->writes);
-        rest_set_int(o, "last_revision", d->revision);
+        jw_number(item.out, "operations", d->writes);
+        jw_i64(item.out, "last_revision", d->revision);
     }
-    report_set_sides(c, o, "before", "after", d);
-    report_set_author(o, t);
-    count_one(rest_object(c->out, "counts"), report_type(d));
-    if (user.len > 0 && utf8_valid(user))
-        count_one(rest_object(c->out, "users"), rest_text(o, "user"));
+    report_write_author(&item, t);
+    rest_item_end(&item);
+}
+
+/* The name ends with a NUL, like all bytes of a report. */
+static void
+count_author(struct rest_call *c, struct t4_slice user)
+{
+    json_t *users = rest_object(c->out, "users");
+    const char *name = (const char *)user.data;
+
+    rest_set_int(users, name, rest_int(users, name) + 1);
 }
 
 static void
 show_diff(struct rest_call *c, const t4_report *r)
 {
+    bool is_count = rest_bool(c->in, "count_only"), by_user = rest_has(c->in, "user");
+    int64_t created = 0, updated = 0, deleted = 0;
+    json_t *counts = rest_object(c->out, "counts");
     size_t i;
 
     report_set_moment(rest_object(c->out, "from"), r->before);
     report_set_moment(rest_object(c->out, "to"), r->at);
-    for (i = 0; i < r->n_changes && !rest_view_is_full(&c->view); i++)
-        add_difference(c, r->changes[i], report_author(r, r->changes[i]->revision));
-    set_routine(c, r);
-    if (rest_bool(c->in, "count_only")) {
-        json_t *counts = rest_object(c->out, "counts");
+    for (i = 0; i < r->n_changes && !rest_view_is_full(&c->view); i++) {
+        const t4_difference *d = r->changes[i];
+        const t4_transaction *t = report_author(r, d->revision);
+        struct t4_slice user = t != NULL ? t->user : slice_str("");
 
-        rest_set_int(counts, "created", r->created);
-        rest_set_int(counts, "updated", r->updated);
-        rest_set_int(counts, "deleted", r->deleted);
+        if ((d->before == NULL && d->after == NULL) ||
+            (by_user && !slice_equal(rest_bytes(c->in, "user"), user)))
+            continue;
+        add_difference(c, d, t);
+        ++*(d->before == NULL ? &created : d->after == NULL ? &deleted : &updated);
+        if (user.len > 0 && utf8_valid(user))
+            count_author(c, user);
     }
+    rest_set_int(counts, "created", is_count ? r->created : created);
+    rest_set_int(counts, "updated", is_count ? r->updated : updated);
+    rest_set_int(counts, "deleted", is_count ? r->deleted : deleted);
+    set_routine(c, r);
     if (r->more || i < r->n_changes) {
         struct t4_slice next = owned_copy(c->memory, r->changes[i - 1]->key);
 
@@ -189,42 +196,45 @@ is_ascending(const struct rest_call *c)
 
 /* The log may lack the old values, and then a key only gets its name. */
 static void
-add_change(struct rest_call *c, json_t *o, const t4_transaction *t, struct t4_slice key)
+add_change(struct rest_call *c, const t4_transaction *t, struct t4_slice key)
 {
-    for (size_t i = 0; i < t->n_changes; i++) {
-        const t4_difference *d = t->changes[i];
+    struct rest_item item = rest_item_begin(&c->view, &c->items, nullptr);
+    size_t i = 0;
 
-        if (slice_equal(d->key, key)) {
-            report_name_change(c, o, d);
-            rest_set_fields(&c->view, o, "fields", d->before, d->after);
-            return;
-        }
+    while (i < t->n_changes && !slice_equal(t->changes[i]->key, key))
+        i++;
+    if (i < t->n_changes) {
+        report_name_change(&item, t->changes[i]);
+        rest_write_fields(&item, "fields", t->changes[i]->before, t->changes[i]->after);
+    } else {
+        jw_string_or_bytes(item.out, "key", key);
+        rest_write_object(&item, key, NULL);
     }
-    rest_set_bytes(o, "key", key);
-    rest_set_object(&c->view, o, key, NULL);
+    rest_item_end(&item);
 }
 
 static void
 add_revision(struct rest_call *c, const t4_transaction *t)
 {
+    struct rest_item item = rest_item_begin(&c->view, &c->items, nullptr);
     struct t4_name name;
-    bool lists_changes =
-        c->view.decodes ||
-        (t->n_keys > 0 &&
-         formats_name(c->view.decoder.formats, t->keys[0], slice_str(""), &name) != NULL);
-    json_t *o = rest_add(c->out, "items");
 
-    rest_set_int(o, "revision", t->revision);
-    report_set_author(o, t);
-    rest_set_int(o, "count", t->count);
-    rest_set_int(o, "deleted", t->deleted);
-    if (t->restored > 0)
-        rest_set_int(o, "restored_revision", t->restored);
-    for (size_t k = 0; k < t->n_keys; k++) {
-        rest_add_bytes(o, "keys", t->keys[k]);
-        if (lists_changes)
-            add_change(c, rest_add(o, "changes"), t, t->keys[k]);
+    jw_i64(item.out, "revision", t->revision);
+    report_write_author(&item, t);
+    jw_number(item.out, "count", t->count);
+    jw_number(item.out, "deleted", t->deleted);
+    rest_write_keys(item.out, t->keys, t->n_keys);
+    if (t->n_keys > 0 &&
+        (c->view.decodes || formats_name(c->view.decoder.formats, t->keys[0],
+                                         slice_str(""), &name) != NULL)) {
+        jw_array(item.out, "changes");
+        for (size_t k = 0; k < t->n_keys; k++)
+            add_change(c, t, t->keys[k]);
+        jw_array_end(item.out);
     }
+    if (t->restored > 0)
+        jw_i64(item.out, "restored_revision", t->restored);
+    rest_item_end(&item);
 }
 
 static void

@@ -39,8 +39,18 @@ rest_dump(struct buffer *out, const json_t *value, size_t flags)
     }
 }
 
+void
+rest_write_encoded(struct buffer *out, const char *name, struct t4_slice json)
+{
+    jw_raw(out, name, slice_str(""));
+    while (json.len > 0 && json.data[json.len - 1] <= ' ')
+        json.len--; /* trailing space would suppress the next comma */
+    append_dumped((const char *)json.data, json.len, out);
+}
+
 static void render_object(struct buffer *out, const char *name,
-                          const struct rest_field *fields, const json_t *o);
+                          const struct rest_field *fields, const json_t *o,
+                          struct buffer *items);
 
 static void
 render_value(struct buffer *out, const char *name, const struct rest_field *f,
@@ -52,8 +62,7 @@ render_value(struct buffer *out, const char *name, const struct rest_field *f,
     ASSERT(f->choices == NULL ||
            choice_index(f->choices, (const char *)rest_slice(value).data) >= 0);
     if (f->is_encoded) {
-        jw_raw(out, name, slice_str(""));
-        append_dumped(json_string_value(value), json_string_length(value), out);
+        rest_write_encoded(out, name, rest_slice(value));
         return;
     }
     switch (f->type) {
@@ -65,12 +74,7 @@ render_value(struct buffer *out, const char *name, const struct rest_field *f,
     case REST_BYTES:
         (as_base64 ? jw_base64 : jw_string)(out, name, rest_slice(value));
         return;
-    case REST_OBJECT:
-        if (json_is_string(value))
-            jw_raw(out, name, rest_slice(value));
-        else
-            render_object(out, name, f->of, value);
-        return;
+    case REST_OBJECT: render_object(out, name, f->of, value, nullptr); return;
     case REST_ID: buffer_printf(&text, "\"%016" PRIx64 "\"", (uint64_t)number); break;
     default: rest_dump(&text, value, JSON_COMPACT); break;
     }
@@ -116,26 +120,50 @@ render_member(struct buffer *out, const struct rest_field *f, json_t *value)
     }
 }
 
+/* The items may take megabytes, so the text so far moves to their buffer. */
+static void
+insert_items(struct buffer *out, struct buffer *items)
+{
+    jw_array(out, "items");
+    buffer_reserve(items, out->len);
+    memmove(items->data + out->len, items->data, items->len);
+    memcpy(items->data, out->data, out->len);
+    items->len += out->len;
+    buffer_free(out);
+    *out = *items;
+    *items = (struct buffer){};
+    jw_array_end(out);
+}
+
 static void
 render_object(struct buffer *out, const char *name, const struct rest_field *fields,
-              const json_t *o)
+              const json_t *o, struct buffer *items)
 {
     size_t members_without_field = json_object_size(o);
 
+    if (json_is_string(o)) {
+        jw_raw(out, name, rest_slice(o));
+        return;
+    }
     jw_object(out, name);
     EACH_FIELD (w, fields) {
         json_t *value = json_object_get(o, w.field->name);
 
         members_without_field -= value != NULL;
-        if (value != NULL || w.field->required)
+        if (items != nullptr && items->len > 0 && strcmp(w.field->name, "items") == 0)
+            insert_items(out, items);
+        else if (value != NULL || w.field->required)
             render_member(out, w.field, value);
     }
     jw_object_end(out);
     ASSERT(members_without_field == 0);
 }
 
-void
-rest_render(struct buffer *out, const struct rest_field *fields, const json_t *o)
+struct buffer
+rest_render(const struct rest_field *fields, const json_t *o, struct buffer *items)
 {
-    render_object(out, NULL, fields, o);
+    struct buffer out = {};
+
+    render_object(&out, nullptr, fields, o, items);
+    return out;
 }

@@ -8,6 +8,7 @@
 
 #include "api/decoded/export.h"
 #include "api/rest/report_int.h"
+#include "base/json_writer.h"
 
 #define SHOWN_KEY_BYTES 200u /* in a message */
 
@@ -269,17 +270,24 @@ set_unless_empty(json_t *o, const char *name, struct t4_slice text)
         rest_set_bytes(o, name, text);
 }
 
+static void
+write_unless_empty(struct rest_item *item, const char *name, struct t4_slice text)
+{
+    if (text.len > 0)
+        jw_string(item->out, name, text);
+}
+
 void
-report_set_author(json_t *o, const t4_transaction *t)
+report_write_author(struct rest_item *item, const t4_transaction *t)
 {
     if (t == NULL)
         return;
-    rest_set_int(o, "time", t->time_ms);
-    set_unless_empty(o, "user", t->user);
-    set_unless_empty(o, "via", slice_str(t->via));
-    set_unless_empty(o, "name", t->name);
-    set_unless_empty(o, "request_id", t->request_id);
-    set_unless_empty(o, "manager", t->manager);
+    jw_number(item->out, "time", t->time_ms);
+    write_unless_empty(item, "user", t->user);
+    write_unless_empty(item, "via", slice_str(t->via));
+    write_unless_empty(item, "name", t->name);
+    write_unless_empty(item, "request_id", t->request_id);
+    write_unless_empty(item, "manager", t->manager);
 }
 
 const char *
@@ -291,35 +299,34 @@ report_type(const t4_difference *d)
 }
 
 void
-report_set_value(struct rest_call *c, json_t *o, const char *name, const char *decoded,
-                 const t4_kv *kv)
+report_write_value(struct rest_item *item, const char *name, const char *decoded,
+                   const t4_kv *kv)
 {
     struct t4_slice value;
 
-    if (kv == NULL || !rest_decode(&c->view, o, decoded, kv) ||
-        c->view.preview == REST_NO_VALUE)
+    if (kv == NULL || !rest_decode(item, decoded, kv) ||
+        item->view->preview == REST_NO_VALUE)
         return;
-    value = rest_shorten(kv->value, c->view.preview);
-    rest_set_bytes(o, name, value);
-    if (value.len < kv->value.len)
-        rest_set_bool(o, "truncated", true);
+    value = rest_shorten(kv->value, item->view->preview);
+    jw_string_or_bytes(item->out, name, value);
+    item->is_truncated |= value.len < kv->value.len;
 }
 
 void
-report_name_change(struct rest_call *c, json_t *o, const t4_difference *d)
+report_name_change(struct rest_item *item, const t4_difference *d)
 {
-    rest_set_bytes(o, "key", d->key);
-    rest_set_object(&c->view, o, d->key, d->after != NULL ? d->after : d->before);
-    rest_set_text(o, "type", report_type(d));
+    jw_string_or_bytes(item->out, "key", d->key);
+    jw_text(item->out, "type", report_type(d));
+    rest_write_object(item, d->key, d->after != NULL ? d->after : d->before);
 }
 
 void
-report_set_sides(struct rest_call *c, json_t *o, const char *before, const char *after,
-                 const t4_difference *d)
+report_write_sides(struct rest_item *item, const char *before, const char *after,
+                   const t4_difference *d)
 {
-    report_set_value(c, o, before, d->after == NULL ? "decoded" : NULL, d->before);
-    report_set_value(c, o, after, d->before == NULL ? "decoded" : NULL, d->after);
-    rest_set_fields(&c->view, o, "fields", d->before, d->after);
+    report_write_value(item, before, d->after == NULL ? "decoded" : NULL, d->before);
+    report_write_value(item, after, d->before == NULL ? "decoded" : NULL, d->after);
+    rest_write_fields(item, "fields", d->before, d->after);
 }
 
 static void
@@ -354,20 +361,20 @@ static void
 add_planned(struct rest_call *c, const t4_report *r, const t4_difference *d,
             bool conflict)
 {
-    json_t *o = rest_add(c->out, "items");
+    struct rest_item item = rest_item_begin(&c->view, &c->items, nullptr);
 
-    report_name_change(c, o, d);
-    rest_set_bool(o, "conflict", conflict);
-    report_set_author(o, report_author(r, d->revision));
+    report_name_change(&item, d);
+    jw_bool(item.out, "conflict", conflict);
     /* A plan has no next page, and the caller needs all keys to decide about them. */
-    if (rest_view_is_full(&c->view)) {
-        rest_set_bool(o, "truncated", true);
-        return;
+    item.is_truncated = rest_view_is_full(&c->view);
+    if (!item.is_truncated) {
+        report_write_sides(&item, "target", "source", d);
+        report_write_value(&item, "base", NULL, d->base);
+        rest_write_fields(&item, "source_fields", d->base, d->after);
+        rest_write_fields(&item, "target_fields", d->base, d->before);
     }
-    report_set_sides(c, o, "target", "source", d);
-    report_set_value(c, o, "base", NULL, d->base);
-    rest_set_fields(&c->view, o, "source_fields", d->base, d->after);
-    rest_set_fields(&c->view, o, "target_fields", d->base, d->before);
+    report_write_author(&item, report_author(r, d->revision));
+    rest_item_end(&item);
 }
 
 static void
@@ -380,16 +387,23 @@ warn_of_clock(struct rest_call *c, const t4_report *r)
 static void
 list_warnings(struct rest_call *c, const t4_report *r)
 {
-    for (size_t i = 0; i < r->n_warnings; i++) {
-        json_t *o = rest_add(c->out, "warnings");
+    struct buffer json = {};
 
-        rest_set_bytes(o, "key", r->warnings[i]->key);
-        rest_set_object(&c->view, o, r->warnings[i]->key, NULL);
-        rest_set_text(o, "text", r->warnings[i]->text);
-        set_unless_empty(o, "danger", slice_str(r->warnings[i]->danger));
-        if (r->warnings[i]->missing)
-            rest_set_bool(o, "missing", true);
+    for (size_t i = 0; i < r->n_warnings; i++) {
+        const t4_warning *w = r->warnings[i];
+        struct rest_item item = rest_item_begin(&c->view, &json, nullptr);
+
+        jw_string_or_bytes(&json, "key", w->key);
+        rest_write_object(&item, w->key, NULL);
+        write_unless_empty(&item, "danger", slice_str(w->danger));
+        if (w->missing)
+            jw_bool(&json, "missing", true);
+        jw_text(&json, "text", w->text);
+        rest_item_end(&item);
     }
+    if (json.len > 0)
+        rest_add_bytes(c->out, "warnings", buffer_slice(&json));
+    buffer_free(&json);
     for (size_t i = 0; i < r->n_dangers; i++)
         rest_add_bytes(c->out, "dangers", r->dangers[i]);
     set_unless_zero(c->out, "missing", r->missing);

@@ -37,21 +37,22 @@ void report_set_checkpoint(json_t *o, const t4_period *p);
 extern const struct rest_field report_author_fields[];
 /* Searches a report with origins.  NULL: the log no longer has this revision. */
 const t4_transaction *report_author(const t4_report *r, int64_t revision);
-void report_set_author(json_t *o, const t4_transaction *t); /* t may be NULL */
+void report_write_author(struct rest_item *item,
+                         const t4_transaction *t); /* t may be NULL */
 
 #define REPORT_TYPES "created|updated|deleted"
 const char *report_type(const t4_difference *d);
 /*
- * Sets the stored value up to the call's `preview`, and `truncated` if it is longer.  With
- * `decode`, sets the member `decoded` unless that is NULL.  kv may be NULL.
+ * Writes the stored value up to the view's `preview`, and `truncated` if it is longer.  With
+ * `decode`, writes the member `decoded` unless that is NULL.  kv may be NULL.
  */
-void report_set_value(struct rest_call *c, json_t *o, const char *name,
-                      const char *decoded, const t4_kv *kv);
-/* Sets `key`, `object` and `type`. */
-void report_name_change(struct rest_call *c, json_t *o, const t4_difference *d);
-/* Sets both values, and `fields`.  Only a key that is created or deleted gets `decoded`. */
-void report_set_sides(struct rest_call *c, json_t *o, const char *before,
-                      const char *after, const t4_difference *d);
+void report_write_value(struct rest_item *item, const char *name, const char *decoded,
+                        const t4_kv *kv);
+/* Writes `key`, `type` and `object`. */
+void report_name_change(struct rest_item *item, const t4_difference *d);
+/* Writes both values, and `fields`.  Only a key that is created or deleted gets `decoded`. */
+void report_write_sides(struct rest_item *item, const char *before, const char *after,
+                        const t4_difference *d);
 
 extern const struct rest_field report_tally_fields[];
 #define REPORT_TALLIES .list = true, .of = report_tally_fields, .title = "Tally"

@@ -56,6 +56,7 @@ rest_call_free(struct rest_call *c)
 {
     json_decref(c->in);
     json_decref(c->out);
+    buffer_free(&c->items);
     accounts_unref(c->identity.accounts);
     usage_release(c->account, USAGE_WORK_MEMORY, c->held);
     caller_release(&c->caller);
@@ -110,6 +111,14 @@ send_body(struct rest_call *c, const char *type, struct buffer *body)
         rest_header(c, "Retry-After", "1");
     c->is_answered = true;
     http_respond(c->http, status_of(c), type, body);
+}
+
+void
+rest_set_whole(struct rest_call *c, struct buffer *json)
+{
+    json_decref(c->out);
+    c->out = rest_string(buffer_slice(json));
+    buffer_free(json);
 }
 
 void
@@ -170,9 +179,8 @@ indent(const struct rest_call *c, struct buffer *body)
 static void
 send_json(struct rest_call *c, const char *type, const struct rest_field *fields)
 {
-    struct buffer body = {0};
+    struct buffer body = rest_render(fields, c->out, &c->items);
 
-    rest_render(&body, fields, c->out);
     if (rest_bool(c->in, "pretty"))
         indent(c, &body);
     buffer_append_u8(&body, '\n');

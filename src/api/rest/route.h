@@ -123,9 +123,10 @@ struct rest_call {
     bool has_document_type;   /* its Content-Type says YAML or JSON */
     struct rest_view view;    /* see rest_read_view() */
 
-    json_t *out;      /* the response as a plain object; after a failure, the problem */
-    unsigned status;  /* set it to choose the route's other_status */
-    int64_t revision; /* of the service's last response; sent as T4-Revision */
+    json_t *out; /* the response as a plain object; after a failure, the problem */
+    struct buffer items; /* the JSON of its list `items`, if that is not in `out` */
+    unsigned status;     /* set it to choose the route's other_status */
+    int64_t revision;    /* of the service's last response; sent as T4-Revision */
     enum rest_problem problem;
     enum etcd_error error; /* if the service caused the problem */
 
@@ -182,6 +183,8 @@ void rest_header(struct rest_call *c, const char *name, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* What precedes REST_ROOT in a link: "/db/NAME" if the request began with that, or "". */
 const char *rest_base(const struct rest_call *c);
+/* Replaces c->out with an object in its wire form, and frees that. */
+void rest_set_whole(struct rest_call *c, struct buffer *json);
 /* Responds with a copy of these bytes, as the route's `media`, instead of c->out. */
 void rest_send(struct rest_call *c, struct t4_slice bytes);
 
@@ -210,6 +213,8 @@ bool rest_submit(struct rest_call *c, struct service_request *r);
 /* Unpacks such a response, and empties the chain. */
 void *rest_unpack(struct rest_call *c, struct chain *message,
                   const ProtobufCMessageDescriptor *type);
+void *rest_unpack_part(struct rest_call *c, struct t4_slice bytes,
+                       const ProtobufCMessageDescriptor *type);
 
 static inline ProtobufCBinaryData
 rest_to_pb(struct t4_slice s)
@@ -290,32 +295,50 @@ bool rest_read_view(struct rest_call *c);
 /* The response has decoded enough, or memory is short.  End the page. */
 bool rest_view_is_full(const struct rest_view *v);
 
+/*
+ * An object with values, such as a key or a change.  A response may have thousands, and a tree
+ * would cost several times as much as reading them.  So the handler writes its members to `out`,
+ * with these functions and those of base/json_writer.h.
+ */
+struct rest_item {
+    struct rest_view *view;
+    struct buffer *out;
+    /* These are about all of its values, so rest_item_end() writes them. */
+    bool is_masked, is_truncated;
+    int64_t fields_omitted;
+    char *decode_error;
+};
+/* `name` is as in base/json_writer.h. */
+struct rest_item rest_item_begin(struct rest_view *v, struct buffer *out,
+                                 const char *name);
+void rest_item_end(struct rest_item *item);
+void rest_write_id(struct buffer *out, const char *name, int64_t id); /* unless it is 0 */
+/* The list `keys`, or `keys_base64` if one of them is not UTF-8. */
+void rest_write_keys(struct buffer *out, const struct t4_slice *keys, size_t n);
+
 extern const struct rest_field rest_kv_fields[];
 #define REST_KV .of = rest_kv_fields, .title = "KeyValue"
-void rest_set_kv(struct rest_view *v, json_t *o, const t4_kv *kv);
-/*
- * Appends the wire form of the same, without a tree, which would cost several times as much as
- * reading the key.  False: it is an object or must be decoded, so use rest_set_kv().
- */
-bool rest_write_kv(const struct rest_view *v, struct buffer *out, const t4_kv *kv);
+/* Writes a whole object with these fields. */
+void rest_write_kv(struct rest_view *v, struct buffer *out, const char *name,
+                   const t4_kv *kv);
+void rest_write_kv_members(struct rest_item *item, const t4_kv *kv);
 
 extern const struct rest_field rest_object_fields[]; /* object */
 /* `kv` may be NULL. */
-void rest_set_object(struct rest_view *v, json_t *o, struct t4_slice key,
-                     const t4_kv *kv);
+void rest_write_object(struct rest_item *item, struct t4_slice key, const t4_kv *kv);
 extern const struct rest_field rest_decoded_fields[]; /* also decoded, masked, ... */
-/* Sets the member `name` unless that is NULL.  False: do not show the stored bytes. */
-bool rest_decode(struct rest_view *v, json_t *o, const char *name, const t4_kv *kv);
+/* Writes the member `name` unless that is NULL.  False: do not show the stored bytes. */
+bool rest_decode(struct rest_item *item, const char *name, const t4_kv *kv);
 
 extern const struct rest_field rest_diff_fields[]; /* fields, fields_omitted */
 extern const struct rest_field rest_changed_field_fields[];
 #define REST_CHANGED_FIELDS                                                              \
     .list = true, .of = rest_changed_field_fields, .title = "ChangedField"
-/* Sets the list `name` if the view decodes and neither side is NULL. */
-void rest_set_fields(struct rest_view *v, json_t *o, const char *name,
-                     const t4_kv *before, const t4_kv *after);
-/* Sets `routine` and `manager`, as far as T4_WRITE_* are wanted.  `previous` may be NULL. */
-void rest_examine(const struct rest_view *v, json_t *o, uint32_t wanted,
-                  const t4_kv *previous, const t4_kv *kv);
+/* Writes the list `name` if the view decodes and neither side is NULL. */
+void rest_write_fields(struct rest_item *item, const char *name, const t4_kv *before,
+                       const t4_kv *after);
+/* Writes `routine` and `manager`, as far as T4_WRITE_* are wanted.  `previous` may be NULL. */
+void rest_examine(struct rest_item *item, uint32_t wanted, const t4_kv *previous,
+                  const t4_kv *kv);
 
 #endif

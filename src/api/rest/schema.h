@@ -26,7 +26,7 @@ enum rest_type {
     REST_MOMENT, /* only in requests: a revision, a time or a label; see rest_moment() */
     REST_TEXT,   /* UTF-8 without NUL; in a response, other bytes become U+FFFD */
     REST_BYTES,  /* NAME if it is UTF-8, and otherwise NAME_base64 */
-    REST_OBJECT, /* has the members in `of`; in a response's list, a string is their wire form */
+    REST_OBJECT, /* has the members in `of`; in a response, a string is its wire form */
     REST_ANY,    /* any JSON, unchanged */
     REST_INCLUDE /* not a member: stands for all fields in `of` */
 };
@@ -91,7 +91,13 @@ json_t *rest_string(struct t4_slice bytes);
 
 /* Appends any JSON as it is.  `flags` are jansson's. */
 void rest_dump(struct buffer *out, const json_t *value, size_t flags);
-/* Appends the wire form of a plain object. */
-void rest_render(struct buffer *out, const struct rest_field *fields, const json_t *o);
+/* Writes a value that is JSON already.  `name` is as in base/json_writer.h. */
+void rest_write_encoded(struct buffer *out, const char *name, struct t4_slice json);
+/*
+ * Returns the wire form of a plain object.  Unless `items` is NULL or empty, it has the elements
+ * of the list "items" in their wire form, and the result takes over its memory.
+ */
+struct buffer rest_render(const struct rest_field *fields, const json_t *o,
+                          struct buffer *items);
 
 #endif

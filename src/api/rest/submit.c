@@ -133,11 +133,21 @@ keep(void *memory, void *p)
 }
 
 void *
+rest_unpack_part(struct rest_call *c, struct t4_slice bytes,
+                 const ProtobufCMessageDescriptor *type)
+{
+    struct unpacking u = {c->memory, 0};
+    void *unpacked = protobuf_c_message_unpack(
+        type, &(ProtobufCAllocator){allocate, keep, &u}, bytes.len, bytes.data);
+
+    rest_hold(c, u.allocations / ALLOCATIONS_PER_KEY, 0);
+    return decoded_or_fail(c, unpacked);
+}
+
+void *
 rest_unpack(struct rest_call *c, struct chain *message,
             const ProtobufCMessageDescriptor *type)
 {
-    struct unpacking u = {c->memory, 0};
-    ProtobufCAllocator allocator = {allocate, keep, &u};
     struct buffer bytes;
     void *unpacked;
 
@@ -151,10 +161,9 @@ rest_unpack(struct rest_call *c, struct chain *message,
     }
     rest_hold(c, 0, message->length);
     bytes = take_response(c, message);
-    unpacked = protobuf_c_message_unpack(type, &allocator, bytes.len, bytes.data);
+    unpacked = rest_unpack_part(c, buffer_slice(&bytes), type);
     buffer_free(&bytes);
-    rest_hold(c, u.allocations / ALLOCATIONS_PER_KEY, 0);
-    return decoded_or_fail(c, unpacked);
+    return unpacked;
 }
 
 void *

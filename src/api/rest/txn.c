@@ -173,14 +173,19 @@ build_txn(struct builder *b, const json_t *o)
 
 /* --- the response ------------------------------------------------------------------- */
 
-static void
-set_kv(json_t *o, const Mvccpb__KeyValue *m, size_t preview)
+static json_t *
+json_of_kv(const Mvccpb__KeyValue *m, size_t preview)
 {
     t4_kv kv = {rest_from_pb(m->key), rest_from_pb(m->value),
                 m->create_revision,   m->mod_revision,
                 m->version,           m->lease};
+    struct buffer text = {};
+    json_t *json;
 
-    rest_set_kv(&(struct rest_view){.preview = preview}, o, &kv);
+    rest_write_kv(&(struct rest_view){.preview = preview}, &text, nullptr, &kv);
+    json = rest_string(buffer_slice(&text));
+    buffer_free(&text);
+    return json;
 }
 
 static void describe_txn(json_t *o, const json_t *request, const TxnResponse *m);
@@ -193,14 +198,15 @@ describe_result(json_t *o, const json_t *request, const Etcdserverpb__ResponseOp
         o = rest_object(o, "get");
         rest_set_int(o, "count", m->response_range->count);
         for (size_t i = 0; i < m->response_range->n_kvs; i++)
-            set_kv(rest_add(o, "items"), m->response_range->kvs[i],
-                   rest_preview(json_object_get(request, "get")));
+            rest_append(o, "items",
+                        json_of_kv(m->response_range->kvs[i],
+                                   rest_preview(json_object_get(request, "get"))));
         break;
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT:
         o = rest_object(o, "put");
         if (m->response_put->prev_kv != NULL)
-            set_kv(rest_object(o, "previous"), m->response_put->prev_kv,
-                   REST_WHOLE_VALUE);
+            rest_set(o, "previous",
+                     json_of_kv(m->response_put->prev_kv, REST_WHOLE_VALUE));
         break;
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE:
         rest_set_int(rest_object(o, "delete"), "deleted",

@@ -5,17 +5,16 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-
 #include "api/rest/route.h"
 #include "base/encode.h"
 #include "base/json_writer.h"
+#include "base/memory.h"
 
 #define PAGE_BYTES (4u << 20)    /* that one response decodes and writes */
 #define FIELDS_BYTES (1u << 20)  /* of one list of fields */
 #define MEMORY_PER_BYTE 128u     /* while a value is rendered, parsed and compared */
 #define CHARGE_BYTES (16u << 10) /* rest_hold() ignores small amounts */
-#define FIELD_BYTES 100u         /* stands for a field's part of the plain tree */
+#define FIELD_BYTES 100u         /* of a changed field, besides its path and values */
 
 /* clang-format off */
 const struct rest_field rest_decode_fields[] = {
@@ -157,101 +156,137 @@ row_of(const t4_kv *kv)
                            kv->mod_revision, kv->version, kv->lease};
 }
 
-static void
-set_json(struct rest_view *v, json_t *o, const char *name, struct t4_slice json)
+struct rest_item
+rest_item_begin(struct rest_view *v, struct buffer *out, const char *name)
 {
-    struct buffer yaml = {0}, quoted = {0};
-
-    if (v->as_yaml) {
-        decoded_append_yaml(&yaml, json);
-        jw_string(&quoted, NULL, buffer_slice(&yaml));
-        json = buffer_slice(&quoted);
-    }
-    count_output(v, json.len);
-    rest_set_bytes(o, name, json);
-    buffer_free(&yaml);
-    buffer_free(&quoted);
+    jw_object(out, name);
+    return (struct rest_item){.view = v, .out = out};
 }
 
 void
-rest_set_object(struct rest_view *v, json_t *o, struct t4_slice key, const t4_kv *kv)
+rest_item_end(struct rest_item *item)
 {
+    if (item->is_truncated)
+        jw_bool(item->out, "truncated", true);
+    if (item->is_masked)
+        jw_bool(item->out, "masked", true);
+    if (item->decode_error != nullptr) {
+        jw_text(item->out, "decode_error", item->decode_error);
+        mem_free(item->decode_error);
+    }
+    if (item->fields_omitted > 0)
+        jw_number(item->out, "fields_omitted", item->fields_omitted);
+    jw_object_end(item->out);
+}
+
+static void
+note_error(struct rest_item *item, const struct error *error)
+{
+    mem_free(item->decode_error);
+    item->decode_error = mem_strdup(error->message);
+}
+
+static void
+write_json(struct rest_item *item, const char *name, struct t4_slice json)
+{
+    size_t start = item->out->len;
+    struct buffer yaml = {};
+
+    if (item->view->as_yaml) {
+        decoded_append_yaml(&yaml, json);
+        jw_string(item->out, name, buffer_slice(&yaml));
+        buffer_free(&yaml);
+    } else {
+        rest_write_encoded(item->out, name, json);
+    }
+    count_output(item->view, item->out->len - start);
+}
+
+void
+rest_write_object(struct rest_item *item, struct t4_slice key, const t4_kv *kv)
+{
+    size_t start = item->out->len;
     struct t4_name name;
-    struct buffer json = {0};
-    const char *format = formats_name(v->decoder.formats, key,
+    const char *format = formats_name(item->view->decoder.formats, key,
                                       kv != NULL ? kv->value : slice_str(""), &name);
 
     if (format == NULL)
         return;
-    formats_write_name(&json, NULL, format, &name);
-    count_output(v, json.len);
-    rest_set_bytes(o, "object", buffer_slice(&json));
-    buffer_free(&json);
+    formats_write_name(item->out, "object", format, &name);
+    count_output(item->view, item->out->len - start);
 }
 
-bool
-rest_decode(struct rest_view *v, json_t *o, const char *name, const t4_kv *kv)
+static bool
+decode(struct rest_item *item, const char *name, const t4_kv *kv)
 {
+    struct rest_view *v = item->view;
     struct t4_row row = row_of(kv);
     struct buffer json = {0};
     struct error error = {0};
     enum decoded_as as;
 
-    if (!v->decodes)
-        return true;
     count_input(v, kv->value.len);
     as = decoded_value(&v->decoder, &row, v->flags, &json, &error);
     if (as == DECODED_FAILED)
-        rest_set_text(o, "decode_error", error.message);
+        note_error(item, &error);
     else if (as != DECODED_NOTHING && name != NULL && json.len <= v->preview)
-        set_json(v, o, name, buffer_slice(&json));
+        write_json(item, name, buffer_slice(&json));
     else
         v->work += json.len;
     buffer_free(&json);
-    if (as == DECODED_FAILED ? !v->decoder.show_secrets
-                             : as == DECODED_FORMAT && !rest_has(o, "masked") &&
-                                   decoded_is_masked(&v->decoder, &row))
-        rest_set_bool(o, "masked", true);
+    if (!item->is_masked)
+        item->is_masked = as == DECODED_FAILED ? !v->decoder.show_secrets
+                                               : as == DECODED_FORMAT &&
+                                                     decoded_is_masked(&v->decoder, &row);
     return decoded_allows_raw(&v->decoder, as);
 }
 
-void
-rest_set_fields(struct rest_view *v, json_t *o, const char *name, const t4_kv *before,
-                const t4_kv *after)
+bool
+rest_decode(struct rest_item *item, const char *name, const t4_kv *kv)
+{
+    return !item->view->decodes || decode(item, name, kv);
+}
+
+static void
+write_fields(struct rest_item *item, const char *name, struct t4_row old,
+             struct t4_row new)
 {
     struct field_diff diff = {0};
     struct error error = {0};
-    struct t4_row old, new;
     t4_status status;
 
-    if (!v->decodes || before == NULL || after == NULL)
-        return;
-    old = row_of(before);
-    new = row_of(after);
-    count_input(v, old.value.len + new.value.len);
-    status = decoded_diff(&v->decoder, &old, &new, FIELDS_BYTES, &diff, &error);
-    if (status == T4_OK)
-        rest_set(o, name, json_array());
-    else if (status != T4_E_NOTFOUND)
-        rest_set_text(o, "decode_error", error.message);
-    for (size_t i = 0; status == T4_OK && i < diff.n; i++) {
-        json_t *field = rest_add(o, name);
-
-        count_output(v, FIELD_BYTES + diff.at[i].path.len);
-        rest_set_bytes(field, "path", diff.at[i].path);
-        if (diff.at[i].before.len > 0)
-            set_json(v, field, "before", diff.at[i].before);
-        if (diff.at[i].after.len > 0)
-            set_json(v, field, "after", diff.at[i].after);
+    count_input(item->view, old.value.len + new.value.len);
+    status = decoded_diff(&item->view->decoder, &old, &new, FIELDS_BYTES, &diff, &error);
+    if (status == T4_OK) {
+        jw_array(item->out, name);
+        for (size_t i = 0; i < diff.n; i++) {
+            count_output(item->view, FIELD_BYTES + diff.at[i].path.len);
+            jw_object(item->out, nullptr);
+            jw_string(item->out, "path", diff.at[i].path);
+            if (diff.at[i].before.len > 0)
+                write_json(item, "before", diff.at[i].before);
+            if (diff.at[i].after.len > 0)
+                write_json(item, "after", diff.at[i].after);
+            jw_object_end(item->out);
+        }
+        jw_array_end(item->out);
+        item->fields_omitted += (int64_t)diff.omitted;
+    } else if (status != T4_E_NOTFOUND) {
+        note_error(item, &error);
     }
-    if (status == T4_OK && diff.omitted > 0)
-        rest_set_int(o, "fields_omitted",
-                     rest_int(o, "fields_omitted") + (int64_t)diff.omitted);
     field_diff_free(&diff);
 }
 
 void
-rest_examine(const struct rest_view *v, json_t *o, uint32_t wanted, const t4_kv *previous,
+rest_write_fields(struct rest_item *item, const char *name, const t4_kv *before,
+                  const t4_kv *after)
+{
+    if (item->view->decodes && before != NULL && after != NULL)
+        write_fields(item, name, row_of(before), row_of(after));
+}
+
+void
+rest_examine(struct rest_item *item, uint32_t wanted, const t4_kv *previous,
              const t4_kv *kv)
 {
     struct t4_change change = {.event = kv->version == 1 ? T4_ON_CREATE : T4_ON_UPDATE,
@@ -261,62 +296,73 @@ rest_examine(const struct rest_view *v, json_t *o, uint32_t wanted, const t4_kv 
                                .lease = kv->lease};
     struct t4_write write;
 
-    if (!v->decodes)
+    if (!item->view->decodes)
         return;
     if (kv->version == 0)
         change.event = T4_ON_DELETE;
     if (previous != NULL)
         change.old = row_of(previous);
-    formats_examine(v->decoder.formats, &change, wanted, &write);
+    formats_examine(item->view->decoder.formats, &change, wanted, &write);
     if (write.flags & T4_WRITE_TOOL)
-        rest_set_text(o, "manager", write.tool);
+        jw_text(item->out, "manager", write.tool);
     if (write.flags & T4_WRITE_ROUTINE)
-        rest_set_bool(o, "routine", true);
+        jw_bool(item->out, "routine", true);
 }
 
 void
-rest_set_kv(struct rest_view *v, json_t *o, const t4_kv *kv)
+rest_write_id(struct buffer *out, const char *name, int64_t id)
 {
-    rest_set_bytes(o, "key", kv->key);
-    rest_set_int(o, "mod_revision", kv->mod_revision);
-    rest_set_object(v, o, kv->key, kv);
-    if (kv->version == 0) /* a deletion */
+    uint8_t bytes[8];
+    char text[17];
+
+    if (id == 0)
         return;
-    if (v->preview != REST_NO_VALUE) {
-        if (rest_decode(v, o, "decoded", kv))
-            rest_set_bytes(o, "value", rest_shorten(kv->value, v->preview));
-        rest_set_int(o, "size", (int64_t)kv->value.len);
-    }
-    rest_set_int(o, "create_revision", kv->create_revision);
-    rest_set_int(o, "version", kv->version);
-    if (kv->lease != 0)
-        rest_set_int(o, "lease", kv->lease);
+    put_u64be(bytes, (uint64_t)id);
+    hex_write(text, bytes, sizeof bytes);
+    jw_text(out, name, text);
 }
 
-static void
-write_bytes(struct buffer *out, const char *name, struct t4_slice bytes)
+void
+rest_write_keys(struct buffer *out, const struct t4_slice *keys, size_t n)
 {
-    (utf8_valid(bytes) ? jw_string : jw_bytes)(out, name, bytes);
+    bool is_text = true;
+
+    for (size_t i = 0; i < n; i++)
+        is_text &= utf8_valid(keys[i]);
+    jw_array(out, is_text ? "keys" : "keys_base64");
+    for (size_t i = 0; i < n; i++)
+        (is_text ? jw_string : jw_base64)(out, nullptr, keys[i]);
+    jw_array_end(out);
 }
 
-bool
-rest_write_kv(const struct rest_view *v, struct buffer *out, const t4_kv *kv)
+void
+rest_write_kv_members(struct rest_item *item, const t4_kv *kv)
 {
-    struct t4_name name;
+    size_t preview = item->view->preview;
+    struct buffer *out = item->out;
 
-    if (v->decodes || formats_name(v->decoder.formats, kv->key, kv->value, &name) != NULL)
-        return false;
-    jw_object(out, NULL);
-    write_bytes(out, "key", kv->key);
-    if (v->preview != REST_NO_VALUE) {
-        write_bytes(out, "value", rest_shorten(kv->value, v->preview));
-        jw_unsigned(out, "size", kv->value.len);
+    jw_string_or_bytes(out, "key", kv->key);
+    if (kv->version == 0) { /* a deletion */
+        jw_i64(out, "mod_revision", kv->mod_revision);
+    } else {
+        if (preview != REST_NO_VALUE) {
+            if (rest_decode(item, "decoded", kv))
+                jw_string_or_bytes(out, "value", rest_shorten(kv->value, preview));
+            jw_unsigned(out, "size", kv->value.len);
+        }
+        jw_i64(out, "create_revision", kv->create_revision);
+        jw_i64(out, "mod_revision", kv->mod_revision);
+        jw_i64(out, "version", kv->version);
+        rest_write_id(out, "lease", kv->lease);
     }
-    jw_i64(out, "create_revision", kv->create_revision);
-    jw_i64(out, "mod_revision", kv->mod_revision);
-    jw_i64(out, "version", kv->version);
-    if (kv->lease != 0)
-        jw_printf(out, "lease", "%016" PRIx64, (uint64_t)kv->lease);
-    jw_object_end(out);
-    return true;
+    rest_write_object(item, kv->key, kv);
+}
+
+void
+rest_write_kv(struct rest_view *v, struct buffer *out, const char *name, const t4_kv *kv)
+{
+    struct rest_item item = rest_item_begin(v, out, name);
+
+    rest_write_kv_members(&item, kv);
+    rest_item_end(&item);
 }

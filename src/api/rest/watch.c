@@ -5,7 +5,7 @@
  * means that the client has all of revision 7.
  *
  * Callbacks of the hub and of the connection only raise signals.  The watch thread does the
- * work.  It converts one event at a time, so a slow client's backlog stays in the hub,
+ * work.  It converts a few events at a time, so a slow client's backlog stays in the hub,
  * which shares and limits it.  For the same reason, the server decodes only one event at a
  * time for all streams, and no account pays for that memory.
  *
@@ -16,12 +16,14 @@
 #include "api/rest/keys_int.h"
 #include "api/rest/rest_int.h"
 #include "base/env/thread.h"
+#include "base/json_writer.h"
 #include "base/memory.h"
 #include "format/wire/decode.h"
 #include "format/wire/fields.h"
 
 #define FIELDS_PER_TURN 256u          /* then other streams get the thread */
 #define DECODED_PER_TURN (256u << 10) /* bytes */
+#define TEXT_PER_TURN (64u << 10)     /* bytes */
 #define SKIPPED_PER_PROGRESS 100u     /* events outside the selection */
 
 enum signal {
@@ -62,6 +64,7 @@ struct event_stream {
     struct position first, last; /* the first event to send, and the last one seen */
     struct rest_view view;
     struct selection *selection; /* may be NULL */
+    struct buffer text;          /* the events of this turn */
     uint32_t skipped;            /* events since the last id was sent */
 };
 
@@ -139,33 +142,41 @@ release(struct http_request *r)
 
 /* --- events ------------------------------------------------------------------------- */
 
-/* Takes over `data`.  `id` may be NULL, and a negative index is left out. */
+/* Its data comes next.  `id` may be NULL, and a negative index is left out. */
 static void
-send_event(struct event_stream *s, const char *type, const struct position *id,
-           const struct rest_field *fields, json_t *data)
+begin_event(struct event_stream *s, const char *type, const struct position *id)
 {
-    struct buffer text = {0}, json = {0};
+    if (id != NULL) {
+        buffer_append_text(&s->text, "id: ");
+        jw_number(&s->text, nullptr, id->revision);
+        if (id->index >= 0) { /* the writer takes the index for a next element */
+            size_t comma = s->text.len;
 
-    if (id != NULL && id->index >= 0)
-        buffer_printf(&text, "id: %" PRId64 ".%" PRId64 "\n", id->revision, id->index);
-    else if (id != NULL)
-        buffer_printf(&text, "id: %" PRId64 "\n", id->revision);
+            jw_number(&s->text, nullptr, id->index);
+            s->text.data[comma] = '.';
+        }
+        buffer_append_u8(&s->text, '\n');
+    }
+    buffer_append_text(&s->text, "event: ");
+    buffer_append_text(&s->text, type);
+    buffer_append_text(&s->text, "\ndata: ");
     s->skipped = 0;
-    rest_render(&json, fields, data);
-    buffer_printf(&text, "event: %s\ndata: %.*s\n\n", type, SLICE_ARGS(json));
-    s->is_blocked = !http_stream_write(s->http, buffer_slice(&text));
-    buffer_free(&text);
-    buffer_free(&json);
-    json_decref(data);
+}
+
+static void
+end_event(struct event_stream *s)
+{
+    buffer_append_text(&s->text, "\n\n");
 }
 
 static void
 send_progress(struct event_stream *s, int64_t revision, struct position id)
 {
-    json_t *data = json_object();
-
-    rest_set_int(data, "revision", revision);
-    send_event(s, "progress", &id, event_fields, data);
+    begin_event(s, "progress", &id);
+    jw_object(&s->text, nullptr);
+    jw_i64(&s->text, "revision", revision);
+    jw_object_end(&s->text);
+    end_event(s);
 }
 
 static void
@@ -173,8 +184,8 @@ send_change(struct event_stream *s, struct t4_slice event)
 {
     struct byte_reader in = reader_of(event);
     t4_kv kv = {0}, previous = {0};
+    struct rest_item item;
     struct wire_field f;
-    json_t *data;
 
     while (wire_next_field(&in, &f)) {
         if (f.number == PB_EVENT_KV)
@@ -190,14 +201,16 @@ send_change(struct event_stream *s, struct t4_slice event)
         s->skipped++;
         return;
     }
-    data = json_object();
-    rest_set_kv(&s->view, data, &kv);
+    begin_event(s, kv.version > 0 ? "put" : "delete", &s->last);
+    item = rest_item_begin(&s->view, &s->text, nullptr);
+    rest_write_kv_members(&item, &kv);
     if (previous.version > 0)
-        rest_set_kv(&s->view, rest_object(data, "previous"), &previous);
+        rest_write_kv(&s->view, &s->text, "previous", &previous);
     if (previous.version > 0 && kv.version > 0)
-        rest_set_fields(&s->view, data, "fields", &previous, &kv);
-    rest_examine(&s->view, data, T4_WRITE_ROUTINE | T4_WRITE_TOOL, &previous, &kv);
-    send_event(s, kv.version > 0 ? "put" : "delete", &s->last, event_fields, data);
+        rest_write_fields(&item, "fields", &previous, &kv);
+    rest_examine(&item, T4_WRITE_ROUTINE | T4_WRITE_TOOL, &previous, &kv);
+    rest_item_end(&item);
+    end_event(s);
 }
 
 static void
@@ -207,11 +220,17 @@ close_stream(struct event_stream *s, enum etcd_error error)
         return;
     if (error != ETCD_OK) {
         struct rest_call failed = {.out = json_object()};
+        struct buffer json;
 
         rest_fail_service(&failed, error, NULL);
         if (error == ETCD_OVER_LIMIT && s->watch.limit != NULL)
             rest_name_limit(&failed, s->watch.limit);
-        send_event(s, "error", NULL, rest_problem_fields, failed.out);
+        json = rest_render(rest_problem_fields, failed.out, nullptr);
+        begin_event(s, "error", nullptr);
+        buffer_append_slice(&s->text, buffer_slice(&json));
+        end_event(s);
+        buffer_free(&json);
+        json_decref(failed.out);
     }
     s->is_closing = true;
     watch_stream_close(s->hub);
@@ -219,54 +238,67 @@ close_stream(struct event_stream *s, enum etcd_error error)
 
 /* --- the hub's messages ------------------------------------------------------------- */
 
-static void
-read_bytes(struct message *m, struct buffer *out, size_t n)
+/* Returns up to n bytes, which are all in one block. */
+static struct t4_slice
+read_part(struct message *m, size_t n)
 {
-    while (n > 0) {
-        const struct link *l = &m->chain.links[m->link];
-        uint32_t part = n < l->length - m->offset ? (uint32_t)n : l->length - m->offset;
+    const struct link *l = &m->chain.links[m->link];
+    struct t4_slice part =
+        slice_of(l->block->data + l->start + m->offset, l->length - m->offset);
 
-        buffer_append(out, l->block->data + l->start + m->offset, part);
-        n -= part;
-        m->offset += part;
-        while (m->link < m->chain.n_links &&
-               m->offset == m->chain.links[m->link].length) {
-            m->link++;
-            m->offset = 0;
-        }
+    if (part.len > n)
+        part.len = n;
+    m->offset += (uint32_t)part.len;
+    while (m->link < m->chain.n_links && m->offset == m->chain.links[m->link].length) {
+        m->link++;
+        m->offset = 0;
     }
+    return part;
+}
+
+/* Makes a copy only if the bytes span blocks. */
+static struct t4_slice
+read_bytes(struct message *m, size_t n, struct buffer *copy)
+{
+    while (copy->len < n) {
+        struct t4_slice part = read_part(m, n - copy->len);
+
+        if (part.len == n)
+            return part;
+        buffer_append_slice(copy, part);
+    }
+    return buffer_slice(copy);
 }
 
 static uint64_t
-read_varint(struct message *m, struct buffer *scratch)
+read_varint(struct message *m)
 {
-    struct byte_reader in;
+    uint64_t value = 0;
+    uint8_t byte = 0x80;
 
-    do
-        read_bytes(m, scratch, 1);
-    while (scratch->data[scratch->len - 1] & 0x80);
-    in = reader_of(buffer_slice(scratch));
-    buffer_clear(scratch);
-    return reader_varint(&in);
+    for (int shift = 0; byte & 0x80; shift += 7) {
+        byte = *read_part(m, 1).data;
+        value |= (uint64_t)(byte & 0x7f) << shift;
+    }
+    return value;
 }
 
 static void
 convert_field(struct event_stream *s)
 {
     struct message *m = &s->message;
-    struct response_header header = {0};
-    struct buffer bytes = {0};
-    uint64_t tag = read_varint(m, &bytes), number = tag >> 3;
-    uint64_t length = read_varint(m, &bytes);
+    struct response_header header;
+    struct buffer copy = {};
+    uint64_t tag = read_varint(m), number = tag >> 3, length = read_varint(m);
+    /* In a field of type 0, the second varint was the value. */
+    struct t4_slice bytes = read_bytes(m, (tag & 7) != 0 ? length : 0, &copy);
 
-    if ((tag & 7) != 0) /* otherwise the second varint was the value */
-        read_bytes(m, &bytes, length);
     m->fields |= 1u << number;
-    if (number == PB_HEADER && wire_read_header(buffer_slice(&bytes), &header))
+    if (number == PB_HEADER && wire_read_header(bytes, &header))
         m->revision = header.revision;
     else if (number == PB_WATCH_RESPONSE_EVENTS)
-        send_change(s, buffer_slice(&bytes));
-    buffer_free(&bytes);
+        send_change(s, bytes);
+    buffer_free(&copy);
 }
 
 static void
@@ -316,8 +348,11 @@ take_turn(struct job *job)
     if (signals & WRITABLE)
         s->is_blocked = false;
     s->view.work = 0;
+    if (s->has_message && s->message.chain.length > TEXT_PER_TURN / 2)
+        buffer_reserve(&s->text, TEXT_PER_TURN + TEXT_PER_TURN / 4);
     for (unsigned n = 0; s->has_message && !s->is_blocked && !s->is_closing; n++) {
-        if (n == FIELDS_PER_TURN || s->view.work >= DECODED_PER_TURN) {
+        if (n == FIELDS_PER_TURN || s->view.work >= DECODED_PER_TURN ||
+            s->text.len >= TEXT_PER_TURN) {
             raise_signal(s, CONTINUES);
             break;
         }
@@ -326,6 +361,9 @@ take_turn(struct job *job)
         else
             finish_message(s);
     }
+    if (s->text.len > 0)
+        s->is_blocked = !http_stream_write(s->http, buffer_slice(&s->text));
+    buffer_free(&s->text);
 }
 
 /* --- the route ---------------------------------------------------------------------- */

@@ -264,37 +264,6 @@ lease_ids_by_expiry(const struct lease_table *t, uint64_t *n)
     return ids;
 }
 
-static int
-by_unsigned_id(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-    return (x > y) - (x < y);
-}
-
-/* Whenever the array is full, it keeps the lower half, and then skips all higher ids. */
-int64_t *
-lease_ids_from(const struct lease_table *t, int64_t first, uint32_t most, uint64_t *n)
-{
-    uint64_t *ids = mem_alloc(2 * (size_t)most * sizeof *ids), last = UINT64_MAX;
-
-    *n = 0;
-    for (uint64_t i = 0; i < t->n; i++) {
-        uint64_t id = (uint64_t)t->heap[i]->id;
-
-        if (id >= (uint64_t)first && id <= last)
-            ids[(*n)++] = id;
-        if (*n == 2 * (uint64_t)most) {
-            qsort(ids, *n, sizeof *ids, by_unsigned_id);
-            last = ids[(*n = most) - 1];
-        }
-    }
-    qsort(ids, *n, sizeof *ids, by_unsigned_id);
-    if (*n > most)
-        *n = most;
-    return (int64_t *)ids;
-}
-
 struct lease **
 lease_due_remainders(struct lease_table *t, uint64_t now_ns, uint64_t *n)
 {

@@ -34,6 +34,17 @@
 /* seconds; shorter leases never log their remaining time. */
 #define LEASE_REMAINDER_MIN 300
 #define LEASE_RESTS_FIELD 1000 /* marks a LeaseTimeToLiveResponse of a resting lease */
+/*
+ * REST lists leases in pages, with fields that etcd lacks.  A LeaseLeasesRequest has the first id
+ * and a limit.  Each LeaseStatus of the response then has a LeaseTimeToLiveResponse, with only the
+ * first keys and a count of all.  A last one without that begins the next page.
+ */
+#define LEASE_FIRST_FIELD 1001
+#define LEASE_LIMIT_FIELD 1002
+#define LEASE_DETAILS_FIELD 1003
+#define LEASE_COUNT_FIELD 1004
+#define LEASE_PAGE_MAX 1000
+#define LEASE_PAGE_KEYS 3
 
 struct usage_account;
 
@@ -104,9 +115,6 @@ int64_t lease_remaining_up(const struct lease *l, uint64_t now_ns);
 struct lease *lease_first(struct lease_table *t);
 /* Returns ids by expiry, soonest first; free the array with mem_free(). */
 int64_t *lease_ids_by_expiry(const struct lease_table *t, uint64_t *n);
-/* The same for the `most` lowest ids from `first` on, which are compared without a sign. */
-int64_t *lease_ids_from(const struct lease_table *t, int64_t first, uint32_t most,
-                        uint64_t *n);
 /*
  * Collects the leases whose remaining time must be logged now: their time to live is
  * above LEASE_REMAINDER_MIN, and the remaining time has changed by at least a quarter

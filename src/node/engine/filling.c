@@ -478,7 +478,7 @@ ask_request(struct question *q, const struct node_request *r)
             ask_lease(q, r->lease.id, false);
         break;
     case NODE_LEASE_LEASES:
-        if (q->leases_too)
+        if (q->leases_too || r->lease.limit > 0)
             hydration_ask(q->filling->hydration, q->wait, slice_of(all_leases, 1),
                           slice_of(all_leases + 1, 1));
         break;

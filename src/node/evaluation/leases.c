@@ -14,6 +14,7 @@
 #define EXPIRE_TURN 64u /* one internal request expires at most this many leases */
 #define EXPIRE_TURN_NS 1000000u /* and holds the role about this long */
 #define LIST_ITEM_BYTES 24u /* of a key or an id in a response, besides the key itself */
+#define PAGE_COUNTED_KEYS 10000u /* then a page of leases ends */
 
 /* --- the table ------------------------------------------------------------------------------ */
 
@@ -558,8 +559,10 @@ leases_keep_alive(struct evaluation *e, struct node_request *r)
     apply_answer(e, r, error);
 }
 
+/* Adds up to `most` keys, and counts all. */
 static enum etcd_error
-leases_keys(struct evaluation *e, int64_t id, struct chain *out)
+leases_keys(struct evaluation *e, int64_t id, uint64_t most, uint64_t *count,
+            struct chain *out)
 {
     uint8_t lo[9] = {SPACE_ATTACHMENTS}, hi[9] = {SPACE_ATTACHMENTS};
     struct mvcc_reader reader;
@@ -578,6 +581,8 @@ leases_keys(struct evaluation *e, int64_t id, struct chain *out)
     while ((status = mvcc_walk_next(&walk, &ikey, &v)) == T4_OK) {
         struct t4_slice key = slice_of(ikey.data + 9, ikey.len - 9);
 
+        if (++*count > most)
+            continue;
         if (!budget_respond(e->budget, 0, LIST_ITEM_BYTES + key.len))
             break;
         wire_message_head(out, PB_LEASE_TIME_TO_LIVE_RESPONSE_KEYS,
@@ -597,6 +602,15 @@ answer_if_proven(struct evaluation *e, struct node_request *r, enum etcd_error e
 }
 
 static void
+write_times(struct evaluation *e, const struct lease *l, struct chain *out)
+{
+    wire_varint_field(out, PB_LEASE_TIME_TO_LIVE_RESPONSE_TTL,
+                      (uint64_t)lease_remaining(l, core_lease_now(e->core)));
+    wire_varint_field(out, PB_LEASE_TIME_TO_LIVE_RESPONSE_GRANTED_TTL, (uint64_t)l->ttl);
+    wire_varint_field(out, LEASE_RESTS_FIELD, l->rests);
+}
+
+static void
 leases_time_to_live(struct evaluation *e, struct node_request *r)
 {
     struct response_header header = core_header(e->core, e->now.revision);
@@ -606,45 +620,109 @@ leases_time_to_live(struct evaluation *e, struct node_request *r)
     wire_header_field(&r->response, PB_HEADER, &header);
     wire_varint_field(&r->response, PB_LEASE_TIME_TO_LIVE_RESPONSE_ID,
                       (uint64_t)r->lease.id);
-    if (l == NULL) {
+    if (l == NULL)
         wire_varint_field(&r->response, PB_LEASE_TIME_TO_LIVE_RESPONSE_TTL, (uint64_t)-1);
-    } else {
-        wire_varint_field(&r->response, PB_LEASE_TIME_TO_LIVE_RESPONSE_TTL,
-                          (uint64_t)lease_remaining(l, core_lease_now(e->core)));
-        wire_varint_field(&r->response, PB_LEASE_TIME_TO_LIVE_RESPONSE_GRANTED_TTL,
-                          (uint64_t)l->ttl);
-        if (r->lease.keys)
-            error = leases_keys(e, l->id, &r->response);
-        if (l->rests)
-            wire_varint_field(&r->response, LEASE_RESTS_FIELD, true);
-    }
+    else
+        write_times(e, l, &r->response);
+    if (l != NULL && r->lease.keys)
+        error = leases_keys(e, l->id, UINT64_MAX, &(uint64_t){0}, &r->response);
     answer_if_proven(e, r, error);
+}
+
+/* `details` may be NULL. */
+static void
+write_status(struct chain *out, int64_t id, const struct chain *details)
+{
+    size_t length = 1 + varint_size((uint64_t)id);
+
+    if (details != nullptr)
+        length += varint_size(LEASE_DETAILS_FIELD << 3) + varint_size(details->length) +
+                  details->length;
+    wire_message_head(out, PB_LEASE_LEASES_RESPONSE_LEASES, length);
+    wire_varint_field(out, PB_LEASE_STATUS_ID, (uint64_t)id);
+    if (details == nullptr)
+        return;
+    wire_message_head(out, LEASE_DETAILS_FIELD, details->length);
+    for (const struct link *l = details->links; l < details->links + details->n_links;
+         l++)
+        chain_append(out, l->block->data + l->start, l->length);
+}
+
+/* The table has no order, but the records are sorted by id. */
+static enum etcd_error
+find_leases_from(struct evaluation *e, int64_t id, const struct lease **out, uint32_t *n)
+{
+    uint8_t lo[1 + LEASE_KEY_BYTES] = {SPACE_SYSTEM};
+    uint32_t most = *n;
+    struct mvcc_reader reader;
+    struct mvcc_walk walk;
+    struct t4_slice ikey;
+    struct version v;
+    t4_status status = mvcc_read_begin(e->core->mvcc, &reader);
+
+    *n = 0;
+    if (status != T4_OK)
+        return etcd_read_error(status);
+    lease_key_encode(lo + 1, id);
+    mvcc_walk_begin(&walk, &reader, slice_of(lo, sizeof lo), slice_of(NULL, 0),
+                    STAMP_NEWEST);
+    while (*n < most && (status = mvcc_walk_next(&walk, &ikey, &v)) == T4_OK &&
+           lease_key_decode(slice_of(ikey.data + 1, ikey.len - 1), &id))
+        *n += (out[*n] = lease_find(e->leases, id)) != nullptr;
+    mvcc_walk_end(&walk);
+    mvcc_read_end(&reader);
+    return etcd_read_error(status);
+}
+
+static enum etcd_error
+list_page(struct evaluation *e, struct node_request *r)
+{
+    const struct lease *lease[LEASE_PAGE_MAX + 1];
+    uint32_t limit = r->lease.limit < LEASE_PAGE_MAX ? r->lease.limit : LEASE_PAGE_MAX;
+    uint32_t n = limit + 1, i = 0;
+    enum etcd_error error = find_leases_from(e, r->lease.id, lease, &n);
+    struct chain details;
+
+    chain_init(&details);
+    for (uint64_t counted = 0;
+         error == ETCD_OK && i < n && i < limit && counted < PAGE_COUNTED_KEYS; i++) {
+        uint64_t count = 0;
+
+        write_times(e, lease[i], &details);
+        error = leases_keys(e, lease[i]->id, LEASE_PAGE_KEYS, &count, &details);
+        wire_varint_field(&details, LEASE_COUNT_FIELD, count);
+        write_status(&r->response, lease[i]->id, &details);
+        chain_clear(&details);
+        counted += count;
+    }
+    chain_free(&details);
+    if (i < n)
+        write_status(&r->response, lease[i]->id, nullptr);
+    return error;
+}
+
+static enum etcd_error
+list_all(struct evaluation *e, struct node_request *r)
+{
+    uint64_t count = lease_table_count(e->leases);
+    int64_t *ids;
+
+    if (!budget_respond(e->budget, 0, count * LIST_ITEM_BYTES))
+        return ETCD_OVER_LIMIT;
+    ids = lease_ids_by_expiry(e->leases, &count);
+    for (uint64_t i = 0; i < count; i++)
+        write_status(&r->response, ids[i], nullptr);
+    mem_free(ids);
+    return ETCD_OK;
 }
 
 static void
 leases_list(struct evaluation *e, struct node_request *r)
 {
     struct response_header header = core_header(e->core, e->now.revision);
-    uint64_t count = lease_table_count(e->leases);
-    int64_t *ids;
 
-    if (r->lease.limit > 0 && r->lease.limit < count)
-        count = r->lease.limit;
-    if (!budget_respond(e->budget, 0, count * LIST_ITEM_BYTES)) {
-        apply_answer(e, r, ETCD_OVER_LIMIT);
-        return;
-    }
-    ids = r->lease.limit > 0
-              ? lease_ids_from(e->leases, r->lease.id, r->lease.limit, &count)
-              : lease_ids_by_expiry(e->leases, &count);
     wire_header_field(&r->response, PB_HEADER, &header);
-    for (uint64_t i = 0; i < count; i++) {
-        wire_message_head(&r->response, PB_LEASE_LEASES_RESPONSE_LEASES,
-                          1 + varint_size((uint64_t)ids[i]));
-        wire_varint_field(&r->response, PB_LEASE_STATUS_ID, (uint64_t)ids[i]);
-    }
-    mem_free(ids);
-    answer_if_proven(e, r, ETCD_OK);
+    answer_if_proven(e, r, r->lease.limit > 0 ? list_page(e, r) : list_all(e, r));
 }
 
 /*
