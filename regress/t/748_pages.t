@@ -51,6 +51,9 @@ with t4test.T4() as server:
     client, rest = Client(server.start().address), Rest(server)
     client.put(b"first")
     put_all(client, [key for i in range(KEYS) for key in (b"k/%04d" % (i * 7 % KEYS), b"hot")])
+    session = client.lease_grant(600).ID
+    for i in range(0, KEYS, 50):
+        client.put(b"k/%04d/session" % i, lease=session)
     client.delete(b"k/0100", b"k/0110")
     last = client.put(b"last").header.revision
     client.compact(last, physical=True)
@@ -68,6 +71,17 @@ with t4test.T4() as server:
         tap.ok(len(whole) >= KEYS * 0.8 and paged == whole, name + ": pages have the items of one long read")
         tap.ok(paged_cost < 8 * cost, name + ": they cost a few such reads", paged_cost / cost)
 
+    for name, path, query in [("revisions", "/revisions", {}), ("revisions, oldest first", "/revisions", {"after": 2}),
+                              ("a diff", "/diff", {"from": 2})]:
+        (whole,), cost = measure(server, lambda: rest.pages(path, limit=10000, skip_routine="true", **query))
+        pages, paged_cost = measure(server, lambda: rest.pages(path, limit=PAGE, skip_routine="true", **query))
+        tap.ok([item for page in pages for item in page["items"]] == whole["items"] and paged_cost < 8 * cost,
+               name + " without routine changes: the same items, for a few long reads", paged_cost / cost)
+        tap.ok(sum(page["routine"] for page in pages) == whole["routine"] > 0, "the pages count each routine change once")
+        # Going backwards, no page comes from a batch.
+        tap.equal([rest.get(path, limit=PAGE, skip_routine="true", token=pages[i - 1]["next"], **query) for i in (-1, 30, 2)],
+                  [pages[i] for i in (-1, 30, 2)], "and each is the same as when it is read by itself")
+
     whole, cost = measure(server, lambda: grpc_diff(client, last, 0))
     paged, paged_cost = measure(server, lambda: grpc_diff(client, last, PAGE))
     tap.ok(paged == whole and paged_cost < 8 * cost, "the same holds for gRPC", paged_cost / cost)
@@ -79,18 +93,21 @@ with t4test.T4() as server:
     tap.equal([item["revision"] for item in rest.get("/revisions", token=third["next"], **query)["items"]],
               [str(newest)], "an ascending list includes what is written between its pages")
 
-    leases = sorted(int(rest.post("/leases", {"ttl": 600})["id"], 16) for _ in range(30))
+    leases = sorted([session, *(int(rest.post("/leases", {"ttl": 600})["id"], 16) for _ in range(30))])
     tap.equal([int(item["id"], 16) for item in rest.items("/leases", limit=4)], leases, "pages have each lease once, by id")
 
-    # A list writes most keys without the schema's help.
     values = [b"", b"\xff\x00", "naïve \x7f \u0085 text".encode(), *(b"%s%c tail of the value" % (b"." * i, c)
-                                                                  for i in range(9) for c in b'"\\\n')]
+                                                                  for i in range(19) for c in b'"\\\n\x7f')]
     for i, value in enumerate(values):
         client.put(b"v/%02d" % i, value, lease=leases[0] if i == 2 else 0)
     client.put(b"v/\xff")
     listed = rest.items("/keys", prefix="v/", limit=7)
     tap.ok(listed == [dict(rest.get(key_path(kv.key))) for kv in client.range(b"v/", b"v0").kvs] and
            [item["value"].encode() for item in listed[2:-1]] == values[2:], "a listed key is the same as a single one")
+
+    tap.equal([(int(item["count"]), item["keys"]) for item in rest.items("/leases", limit=4)],
+              [(int(one["count"]), one["keys"][:3]) for one in (rest.get("/leases/%016x" % lease) for lease in leases)],
+              "and so is a listed lease, with its first keys")
 
     second = rest.get("/history/hot", limit=PAGE, token=rest.get("/history/hot", limit=PAGE)["next"])
     pasttest.call(client, "Forget", revision=newest)

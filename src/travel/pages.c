@@ -16,7 +16,7 @@
 #include "base/memory.h"
 #include "base/units.h"
 #include "travel/changes.h"
-#include "travel/details.h"
+#include "travel/routine.h"
 
 #define LISTS_MAX 8u
 #define IDLE_NS (15 * SECOND)
@@ -37,8 +37,9 @@ struct list {
     bool
         is_too_sparse; /* a batch has not filled a page, so more would only double the work */
 
-    t4_report *batch;      /* may be NULL */
-    struct buffer history; /* from which the batch was read */
+    t4_report *batch;               /* may be NULL */
+    struct buffer history;          /* from which the batch was read */
+    struct routine_groups *routine; /* with skip_routine, or NULL */
     struct usage_holding memory;
     size_t n;              /* items */
     bool reaches_end;      /* of the list */
@@ -58,6 +59,10 @@ drop_batch(struct list *l)
 {
     owned_free(l->batch);
     l->batch = NULL;
+    if (l->routine != nullptr)
+        buffer_free(&l->routine->notes);
+    mem_free(l->routine);
+    l->routine = nullptr;
     usage_hold(&l->memory, NULL, USAGE_WORK_MEMORY, 0);
 }
 
@@ -148,11 +153,10 @@ position_of(const struct travel_request *q)
     return ascends(q) ? q->before.revision : q->at.revision;
 }
 
-/* A page counts the routine changes between its items, and a batch has only their sum. */
 static bool
 can_be_batched(const struct travel_context *c, const struct travel_request *q)
 {
-    if (c->pages == NULL || c->outside != NULL || q->count_only || q->skip_routine)
+    if (c->pages == NULL || c->outside != NULL || q->count_only)
         return false;
     if (q->op == TRAVEL_HISTORY)
         return q->needs_no_time && q->range_end.len == 0;
@@ -328,6 +332,18 @@ find_page(const struct list *l, const struct travel_request *q)
     return low;
 }
 
+/* A batch knows the routine changes between two items only as a whole. */
+static bool
+follows_item(const struct travel_request *q, const t4_report *r, size_t i)
+{
+    struct t4_slice key = q->key;
+
+    if (q->op == TRAVEL_REVISIONS)
+        return position_of(q) == revision_of(q, r, i) - !ascends(q);
+    return q->op != TRAVEL_DIFF ||
+           (key.data[--key.len] == 0 && slice_equal(key, r->changes[i]->key));
+}
+
 /* True unless the page would need items that follow the batch. */
 static bool
 has_page(const struct list *l, const struct travel_request *q, size_t first)
@@ -354,6 +370,7 @@ read_items(struct travel_context c, const struct travel_request *q, travel_fn *r
     /* A list in the order of time must not run far into history that the client may not want. */
     c.scan_bytes = goes_by_key(q) ? 0 : l->cost;
     c.floor = c.floor != NULL ? &floor : NULL;
+    c.routine = l->routine = q->skip_routine ? mem_zalloc(sizeof *l->routine) : nullptr;
     c.limit = &(const struct usage_refusal *){0};
     status = read(&c, q, l->batch, &ignored);
     l->n = count_items(q, l->batch);
@@ -391,10 +408,12 @@ read_batch(const struct travel_context *c, struct travel_request q, travel_fn *r
     l->batch = travel_report_new();
     is_good = read_items(*c, &q, read, l) == T4_OK && l->batch->n_warnings == 0;
     report->bytes_read += l->batch->bytes_read;
+    if (ascends(&q)) /* the next one must read all this again, to find its start */
+        l->cost = (uint64_t)l->batch->bytes_read;
     /* Transactions for whose details there was no room are still in memory. */
     if (q.op == TRAVEL_REVISIONS && (q.with_changes || q.with_managers))
         return is_good;
-    bytes = report_bytes(&q, l->batch);
+    bytes = report_bytes(&q, l->batch) + (q.skip_routine ? l->routine->notes.len : 0);
     for (size_t i = 0; q.with_origins && i < l->batch->n_transactions; i++)
         bytes += TRAVEL_ITEM_BYTES + transaction_bytes(l->batch->transactions[i]);
     usage_hold(&l->memory, l->account, USAGE_WORK_MEMORY, bytes);
@@ -479,12 +498,15 @@ copy_origins(const struct list *l, const struct travel_request *q, t4_report *re
 
 static void
 copy_page(const struct travel_context *c, const struct travel_request *q,
-          const struct list *l, size_t i, t4_report *report)
+          const struct list *l, size_t first, t4_report *report)
 {
     struct travel_page page = {q, report, c->budget, 0};
+    size_t i = first;
 
     while (i < l->n && copy_item(&page, l->batch, i))
         i++;
+    if (q->skip_routine)
+        routine_report(l->routine, first, i - first, report);
     report->count = (int64_t)count_items(q, report);
     report->before = goes_by_key(q) ? l->batch->before : q->before;
     report->at = goes_by_key(q) ? l->batch->at : q->at;
@@ -516,7 +538,8 @@ find_or_read(const struct travel_context *c, const struct travel_request *q,
         return SIZE_MAX;
     l->reaches_end &= !ascends(q); /* that list may have grown since */
     /* A page without an item before it may begin earlier than the batch. */
-    if (is_same && first > 0 && has_page(l, q, first))
+    if (is_same && first > 0 && has_page(l, q, first) &&
+        (!q->skip_routine || follows_item(q, l->batch, first - 1)))
         return first;
     return read_batch(c, *q, read, l, report) && has_page(l, q, 0) ? 0 : SIZE_MAX;
 }

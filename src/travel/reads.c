@@ -226,7 +226,7 @@ travel_compare(const struct travel_context *c, const struct travel_comparison *w
 struct diff_page {
     struct travel_page page;
     const struct formats *formats;
-    int64_t routine; /* after the last listed key, where the next page would begin */
+    struct routine_groups routine;
 };
 
 static bool
@@ -242,21 +242,18 @@ note_unless_routine(void *arg, const t4_difference *d)
         routine_is_difference(p->formats, d,
                               r->before.time_ms > 0 ? r->at.time_ms - r->before.time_ms
                                                     : 0)) {
-        p->routine++;
+        routine_note(&p->routine, r->n_changes, ROUTINE_GROUPS, 1);
         return true;
     }
-    if (!travel_note_change(&p->page, d))
-        return false;
-    r->routine += p->routine;
-    p->routine = 0;
-    return true;
+    return travel_note_change(&p->page, d);
 }
 
 t4_status
 travel_diff(const struct travel_context *c, const struct travel_request *q,
             t4_report *report, struct error *error)
 {
-    struct diff_page page = {{q, report, c->budget, 0}, c->node_options->formats, 0};
+    struct diff_page page = {{q, report, c->budget, 0},
+                             .formats = c->node_options->formats};
     struct travel_comparison what = {travel_view_options(q, q->before),
                                      travel_view_options(q, q->at), note_unless_routine,
                                      &page, q->count_writes};
@@ -271,8 +268,7 @@ travel_diff(const struct travel_context *c, const struct travel_request *q,
                            "writes can only be counted within one database");
     if (status == T4_OK)
         status = travel_compare(c, &what, report, error);
-    if (!report->more)
-        report->routine += page.routine;
+    routine_conclude(c, &page.routine, report->n_changes, report);
     travel_close(after);
     travel_close(before);
     return status;

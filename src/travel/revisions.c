@@ -296,8 +296,6 @@ struct listing {
     size_t capacity, first, end, bytes;
     bool has_match;                /* in this interval */
     struct routine_counts leading; /* before its first match */
-    struct routine_counts pending; /* after the last listed transaction */
-    struct buffer listed; /* `folded` of each listed transaction, with a length */
 };
 
 /* Appends the counts as pairs, and zeroes them. */
@@ -313,14 +311,14 @@ move_counts(struct buffer *out, struct routine_counts *counts)
     }
 }
 
+/* Notes the counts at the list's next transaction, and zeroes them. */
 static void
-add_pairs(struct routine_counts *sum, struct t4_slice pairs)
+note_counts(struct reading *g, struct routine_counts *counts)
 {
-    for (struct byte_reader r = reader_of(pairs); reader_left(&r) > 0;) {
-        uint64_t group = reader_varint(&r);
-
-        sum->of[group] += (int64_t)reader_varint(&r);
-    }
+    for (size_t i = 0; i <= ROUTINE_GROUPS; i++)
+        if (counts->of[i] > 0)
+            routine_note(&g->groups, g->report->n_transactions, i, counts->of[i]);
+    *counts = (struct routine_counts){};
 }
 
 static void
@@ -347,7 +345,9 @@ static bool
 list_match(struct listing *l, struct match *m)
 {
     struct byte_reader r = reader_of(buffer_slice(&m->head));
+    struct routine_groups *groups = &l->reading.groups;
     t4_report *report = l->page.report;
+    size_t noted = groups->notes.len;
     struct t4_slice *keys;
     t4_transaction *t;
     struct entry e;
@@ -355,6 +355,15 @@ list_match(struct listing *l, struct match *m)
     if (!entry_decode_head(&r, &e) ||
         !travel_fits(&l->page, report->n_transactions, m->head.len))
         return false;
+    for (struct byte_reader pairs = reader_of(buffer_slice(&m->folded));
+         reader_left(&pairs) > 0;) {
+        size_t group = reader_varint(&pairs);
+
+        routine_note(groups, report->n_transactions, group,
+                     (int64_t)reader_varint(&pairs));
+    }
+    if (l->page.request->is_batch) /* it keeps them */
+        l->page.bytes += (int64_t)(groups->notes.len - noted);
     t = add_transaction(report, &e);
     t->count = (int64_t)reader_varint(&r);
     t->deleted = (int64_t)reader_varint(&r);
@@ -362,9 +371,6 @@ list_match(struct listing *l, struct match *m)
     t->keys = keys = owned_add(owned_of(report), TRAVEL_SAMPLE_KEYS * sizeof *keys);
     while (reader_left(&r) > 0)
         keys[t->n_keys++] = owned_copy(owned_of(report), reader_counted(&r));
-    move_counts(&m->folded, &l->pending);
-    buffer_append_varint(&l->listed, m->folded.len);
-    buffer_append_slice(&l->listed, buffer_slice(&m->folded));
     return true;
 }
 
@@ -375,7 +381,7 @@ settle_folded(struct listing *l)
     if (l->reading.routine == NULL)
         return;
     if (l->page.request->oldest_first)
-        add_counts(&l->pending, &l->reading.folded);
+        note_counts(&l->reading, &l->reading.folded);
     else if (l->has_match)
         move_counts(&l->ring[(l->end - 1) % l->capacity].folded, &l->reading.folded);
     else
@@ -393,7 +399,8 @@ list_ring(struct past_scan *scan)
         has_room = list_match(l, &l->ring[i % l->capacity]);
     while (l->first < l->end)
         drop_oldest(l);
-    add_counts(&l->pending, &l->leading);
+    if (l->reading.routine != NULL)
+        note_counts(&l->reading, &l->leading);
     l->has_match = false;
     return has_room;
 }
@@ -474,19 +481,6 @@ add_details(struct reading *g)
     return status;
 }
 
-static void
-report_folded(struct listing *l)
-{
-    struct byte_reader r = reader_of(buffer_slice(&l->listed));
-    t4_report *report = l->page.report;
-
-    if (report->more)
-        l->pending = (struct routine_counts){0};
-    for (size_t i = 0; i < report->n_transactions; i++)
-        add_pairs(&l->pending, reader_counted(&r));
-    routine_report(&l->reading.groups, &l->pending, report);
-}
-
 int64_t
 travel_revisions_limit(const struct travel_request *q)
 {
@@ -530,7 +524,7 @@ travel_revisions(const struct travel_context *c, const struct travel_request *re
     }
     if (status == T4_OK && (q.with_changes || q.with_managers))
         status = add_details(&l.reading);
-    report_folded(&l);
+    routine_conclude(c, &l.reading.groups, report->n_transactions, report);
 
     /* The report's moments are the bounds for the next page. */
     report->before = q.before;
@@ -543,7 +537,6 @@ travel_revisions(const struct travel_context *c, const struct travel_request *re
         *next = (t4_moment){.revision = *cut};
     travel_close(&l.reading.database);
     mem_free(l.ring);
-    buffer_free(&l.listed);
     buffer_free(&revisions);
     return status;
 }
@@ -597,7 +590,8 @@ travel_activity(const struct travel_context *c, const struct travel_request *q,
     report->routine_buckets = a.routine = a.all + n;
     report->deleted_buckets = a.deleted = a.all + 2 * n;
     status = scan(&a.reading, q->branch, &(struct buffer){0}, true);
-    routine_report(&a.reading.groups, &a.reading.folded, report);
+    note_counts(&a.reading, &a.reading.folded);
+    routine_conclude(c, &a.reading.groups, 0, report);
     report->more = a.reading.scan.cut.revision > 0;
     report->before = report->more ? a.reading.scan.cut : q->before;
     report->at = q->at;

@@ -446,6 +446,17 @@ prefix_of(struct t4_slice key, struct t4_slice range)
     return slice_of(key.data, length < PREFIX_MAX ? length : PREFIX_MAX);
 }
 
+static t4_tally
+copy_name(t4_report *report, t4_tally t)
+{
+    struct owned *memory = owned_of(report);
+
+    return (t4_tally){.format = owned_copy(memory, t.format),
+                      .kind = owned_copy(memory, t.kind),
+                      .group = owned_copy(memory, t.group),
+                      .prefix = owned_copy(memory, t.prefix)};
+}
+
 size_t
 routine_group(struct routine_groups *g, const struct formats *formats,
               struct t4_slice range, const struct mutation *m, t4_report *report)
@@ -456,7 +467,6 @@ routine_group(struct routine_groups *g, const struct formats *formats,
                   .kind = name.kind,
                   .group = name.group,
                   .prefix = format != NULL ? slice_str("") : prefix_of(m->key, range)};
-    struct owned *memory = owned_of(report);
 
     for (size_t i = 0; i < g->n; i++)
         if (slice_equal(g->at[i].kind, t.kind) &&
@@ -466,10 +476,7 @@ routine_group(struct routine_groups *g, const struct formats *formats,
             return i;
     if (g->n == ROUTINE_GROUPS || t.kind.len + t.group.len > 2 * PREFIX_MAX)
         return ROUTINE_GROUPS;
-    g->at[g->n] = (t4_tally){.format = owned_copy(memory, t.format),
-                             .kind = owned_copy(memory, t.kind),
-                             .group = owned_copy(memory, t.group),
-                             .prefix = owned_copy(memory, t.prefix)};
+    g->at[g->n] = copy_name(report, t);
     return g->n++;
 }
 
@@ -484,16 +491,62 @@ compare_tallies(const void *a, const void *b)
     return order != 0 ? order : slice_compare(x->prefix, y->prefix);
 }
 
+struct note {
+    uint32_t item, group;
+    int64_t count;
+};
+
 void
-routine_report(struct routine_groups *g, const struct routine_counts *counts,
-               t4_report *report)
+routine_note(struct routine_groups *g, size_t item, size_t group, int64_t count)
 {
-    report->routine = counts->of[ROUTINE_GROUPS];
-    for (size_t i = 0; i < g->n; i++) {
-        g->at[i].count = counts->of[i];
-        report->routine += counts->of[i];
+    struct note note = {(uint32_t)item, (uint32_t)group, count};
+    struct note *last =
+        g->notes.len > 0 ? (struct note *)(g->notes.data + g->notes.len) - 1 : nullptr;
+
+    if (last != nullptr && last->item == item && last->group == group)
+        last->count += count;
+    else if (count > 0)
+        buffer_append(&g->notes, &note, sizeof note);
+}
+
+void
+routine_report(const struct routine_groups *g, size_t first, size_t n, t4_report *report)
+{
+    const struct note *note = (const void *)g->notes.data;
+    size_t notes = g->notes.len / sizeof *note, i = 0, used = 0;
+    struct routine_counts counts = {};
+    t4_tally tally[ROUTINE_GROUPS];
+
+    for (size_t high = notes; i < high;) {
+        size_t middle = i + (high - i) / 2;
+
+        if (note[middle].item < first)
+            i = middle + 1;
+        else
+            high = middle;
     }
-    qsort(g->at, g->n, sizeof *g->at, compare_tallies);
-    for (size_t i = 0; i < g->n && g->at[i].count > 0; i++)
-        *travel_add_tally(report) = g->at[i];
+    for (; i < notes && note[i].item < first + n + !report->more; i++) {
+        counts.of[note[i].group] += note[i].count;
+        report->routine += note[i].count;
+    }
+    for (i = 0; i < g->n; i++) {
+        if (counts.of[i] == 0)
+            continue;
+        tally[used] = copy_name(report, g->at[i]);
+        tally[used++].count = counts.of[i];
+    }
+    qsort(tally, used, sizeof *tally, compare_tallies);
+    for (i = 0; i < used; i++)
+        *travel_add_tally(report) = tally[i];
+}
+
+void
+routine_conclude(const struct travel_context *c, struct routine_groups *g, size_t n,
+                 t4_report *report)
+{
+    routine_report(g, 0, n, report);
+    if (c->routine != nullptr)
+        *c->routine = *g;
+    else
+        buffer_free(&g->notes);
 }

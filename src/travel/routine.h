@@ -37,16 +37,29 @@ bool routine_is_difference(const struct formats *formats, const t4_difference *d
 struct routine_counts {
     int64_t of[ROUTINE_GROUPS + 1];
 };
+/*
+ * The routine changes of a list, each noted at the item that follows it.  So the list can be cut
+ * into pages anywhere.  Start with zeros, and free `notes`.
+ */
 struct routine_groups {
     size_t n;
-    t4_tally at[ROUTINE_GROUPS]; /* their names belong to the report */
+    t4_tally at[ROUTINE_GROUPS]; /* their names belong to the report that was read */
+    struct buffer notes;
 };
 /* Returns the index of the mutation's count.  `range` is the first key of the request. */
 size_t routine_group(struct routine_groups *g, const struct formats *formats,
                      struct t4_slice range, const struct mutation *m, t4_report *report);
-/* Sets the report's `routine` and its tallies, largest first. */
-void routine_report(struct routine_groups *g, const struct routine_counts *counts,
+/* Call it in the order of the items. */
+void routine_note(struct routine_groups *g, size_t item, size_t group, int64_t count);
+/*
+ * Sets the report's `routine` and its tallies, largest first, for its n items from `first` on.
+ * The last page also gets the changes after them.
+ */
+void routine_report(const struct routine_groups *g, size_t first, size_t n,
                     t4_report *report);
+/* Reports a whole read, and then passes the notes on to c->routine or frees them. */
+void routine_conclude(const struct travel_context *c, struct routine_groups *g, size_t n,
+                      t4_report *report);
 
 /* A put with a lease, or the server's own write.  An undo of a period leaves these alone. */
 bool routine_is_upkeep(const struct entry *e, const struct mutation *m);

@@ -82,6 +82,7 @@ struct travel_context {
     struct past_floor *floor;
     const struct travel_outside *outside; /* NULL unless the request has from_store */
     uint64_t scan_bytes;                  /* as in struct past */
+    struct routine_groups *routine;       /* of a batch; otherwise NULL */
 };
 
 /* What a database has read ahead for clients that page through its past.  Any thread. */
