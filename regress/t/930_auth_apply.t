@@ -151,6 +151,11 @@ for data_format in (7, 6):
         t4("role", "grant-permission", "big", "write", "/team/0007/", "--prefix")
         logged = metric(server, "t4_wal_written_bytes_total") - before
         TAP.equal(logged < 1000, data_format == 7, "a grant logs about one permission, unless the format is older")
+        t4("role", "revoke-permission", "big", "/team/0008/", "--prefix")
+        logged = metric(server, "t4_wal_written_bytes_total") - before - logged
+        TAP.equal((logged < 1000, "/team/0008/" in t4("role", "get", "big")[1]), (data_format == 7, False), "and so does a revocation")
+        t4("role", "revoke-permission", "big", "/team/0007/", "--prefix")
+        t4("role", "grant-permission", "big", "write", "/team/0008/", "--prefix")
         shown = t4("role", "get", "big")
         for crash in (True, False):
             server.restart(crash=crash)

@@ -290,15 +290,16 @@ grant(void)
     struct auth_permission *p = SOME(struct auth_permission);
     struct t4_slice name = BYTES();
     size_t skip = strlen(ACCOUNTS_GRANT_PREFIX);
+    bool revokes = chance_next(&dice) % 2, got_revokes;
     struct auth_records list = {0};
     struct auth_role got;
 
     SLICES(&p->key, &p->range_end);
-    auth_records_put_grant(&list, name, chance_next(&dice), p);
+    auth_records_put_grant(&list, name, chance_next(&dice), p, revokes);
     assert_true(
         auth_grant_decode(slice_of(list.at->key.data + skip, list.at->key.len - skip),
-                          list.at->value, &got));
-    assert_true(slice_equal(got.name, name));
+                          list.at->value, &got, &got_revokes));
+    assert_true(slice_equal(got.name, name) && got_revokes == revokes);
     SAME(p, got.permissions);
     mem_free(got.permissions);
     auth_records_free(&list);

@@ -22,6 +22,7 @@ struct account {
     struct t4_slice name;
     struct auth_user user;
     struct auth_role role;
+    bool revokes; /* a grant takes its permission away */
     uint64_t revoked_ms;
     struct quota quota;
     struct account *source[2]; /* if it is derived: those that have its bytes; or NULL */
@@ -228,7 +229,7 @@ decode(const struct accounts *a, const struct table *t, struct account *account,
     if (t == &a->roles)
         return auth_role_decode(account->name, value, &account->role);
     if (t == &a->grants)
-        return auth_grant_decode(account->name, value, &account->role);
+        return auth_grant_decode(account->name, value, &account->role, &account->revokes);
     if (t == &a->revocations)
         return auth_revocation_decode(value, &account->revoked_ms);
     if (t == &a->signers)
@@ -294,8 +295,12 @@ add_grants(struct accounts *a, size_t first, size_t n)
     role.permissions = mem_alloc((old->n_permissions + n) * sizeof *role.permissions);
     for (size_t i = 0; i < old->n_permissions; i++)
         role.permissions[i] = old->permissions[i];
-    for (size_t i = first; i < first + n; i++)
-        auth_role_grant(&role, a->grants.row[i].account->role.permissions);
+    for (size_t i = first; i < first + n; i++) {
+        const struct account *grant = a->grants.row[i].account;
+
+        (grant->revokes ? auth_role_revoke : auth_role_grant)(&role,
+                                                              grant->role.permissions);
+    }
     auth_records_put_role(&merged, &role);
     apply_account(a, &a->roles, strlen(ACCOUNTS_ROLE_PREFIX), merged.at->key,
                   &merged.at->value);
@@ -508,6 +513,21 @@ auth_role_grant(struct auth_role *role, const struct auth_permission *p)
         role->n_permissions++;
     }
     *at = *p;
+}
+
+void
+auth_role_revoke(struct auth_role *role, const struct auth_permission *p)
+{
+    struct auth_permission *at = role->permissions + seek_permission(role, p->key);
+    struct auth_permission *end = role->permissions + role->n_permissions;
+
+    while (at < end && slice_equal(at->key, p->key)) {
+        if (slice_equal(at->range_end, p->range_end))
+            memmove(at, at + 1, (size_t)(--end - at) * sizeof *at);
+        else
+            at++;
+    }
+    role->n_permissions = (size_t)(end - role->permissions);
 }
 
 /* --- inheritance -------------------------------------------------------------------- */

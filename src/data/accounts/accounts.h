@@ -48,13 +48,15 @@ size_t accounts_find_role(const struct accounts *a, struct t4_slice name);
 const struct auth_user *accounts_user(const struct accounts *a, size_t number);
 const struct auth_role *accounts_role(const struct accounts *a, size_t number);
 
-/* How many of a role's permissions have records of their own. */
+/* How many changes of a role's permissions have records of their own. */
 size_t accounts_n_grants(const struct accounts *a, struct t4_slice role);
 /* Deletes those records.  This must precede each write or deletion of the role's record. */
 void accounts_delete_grants(const struct accounts *a, struct t4_slice role,
                             struct auth_records *out);
 /* Adds or replaces a permission.  The role must have room for one more. */
 void auth_role_grant(struct auth_role *role, const struct auth_permission *p);
+/* Removes all permissions with that range. */
+void auth_role_revoke(struct auth_role *role, const struct auth_permission *p);
 
 /* Other issuers' tokens for this name are void up to this time.  0: none are. */
 uint64_t accounts_revoked_ms(const struct accounts *a, struct t4_slice name);
@@ -132,7 +134,7 @@ struct accounts_request {
     bool malformed_hash; /* USER_CHANGE_PASSWORD: the client's hash was not base64 */
     /* REVOKE_TOKENS: which other issuers may have tokens for this name. */
     bool may_be_foreign, accepts_jwt;
-    bool may_log_grants; /* ROLE_GRANT_PERMISSION: the data format allows it */
+    bool may_log_grants; /* ROLE_*_PERMISSION: the data format allows it */
     const struct auth_permission *permission; /* NULL: not given */
     const struct quota *quota;                /* NULL: not given, or malformed */
 };

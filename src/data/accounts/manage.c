@@ -14,7 +14,7 @@
 #define ROOT slice_str("root") /* the name of both the user and the role */
 #define UNBOUNDED slice_of("", 1)
 
-/* A role with fewer permissions is logged whole.  So is a larger one after GRANTS_MAX grants. */
+/* A role with fewer permissions is logged whole.  So is a larger one after GRANTS_MAX changes. */
 #define SMALL_ROLE 8u
 #define GRANTS_MAX 1024u
 
@@ -350,68 +350,55 @@ role_delete(struct task *t)
 
 /* --- permissions -------------------------------------------------------------------- */
 
+/* A revocation must free space when that is short, and a record of its own would take more. */
 static bool
-is_same_range(const struct auth_permission *a, const struct auth_permission *b)
+logs_only_change(const struct task *t, bool revokes)
 {
-    return slice_equal(a->key, b->key) && slice_equal(a->range_end, b->range_end);
+    return t->request->may_log_grants && t->role->n_permissions >= SMALL_ROLE &&
+           accounts_n_grants(t->accounts, t->role->name) < GRANTS_MAX &&
+           (!revokes || accounts_bytes(t->accounts) < ACCOUNTS_BYTES_MAX / 2);
 }
 
-/* Copies a role, with room for one more permission, and without the range `except`. */
-static struct auth_role
-copy_role(const struct auth_role *old, const struct auth_permission *except)
+/* Returns false if the role lacks what is to be revoked. */
+static bool
+change_role(struct task *t, bool revokes)
 {
-    struct auth_role role = {.name = old->name};
+    const struct auth_permission *p = t->request->permission;
+    struct auth_role role = *t->role;
 
-    role.permissions = mem_alloc((old->n_permissions + 1) * sizeof *role.permissions);
-    for (size_t i = 0; i < old->n_permissions; i++)
-        if (except == NULL || !is_same_range(&old->permissions[i], except))
-            role.permissions[role.n_permissions++] = old->permissions[i];
-    return role;
-}
-
-static void
-rewrite_role(struct task *t, const struct auth_role *role)
-{
-    accounts_delete_grants(t->accounts, role->name, t->records);
-    auth_records_put_role(t->records, role);
+    role.permissions = mem_alloc((role.n_permissions + 1) * sizeof *p);
+    for (size_t i = 0; i < role.n_permissions; i++)
+        role.permissions[i] = t->role->permissions[i];
+    (revokes ? auth_role_revoke : auth_role_grant)(&role, p);
+    if (logs_only_change(t, revokes)) {
+        auth_records_put_grant(t->records, role.name, t->state.revision, p, revokes);
+    } else {
+        accounts_delete_grants(t->accounts, role.name, t->records);
+        auth_records_put_role(t->records, &role);
+    }
+    mem_free(role.permissions);
+    return !revokes || role.n_permissions < t->role->n_permissions;
 }
 
 static enum etcd_error
 role_grant_permission(struct task *t)
 {
-    struct auth_role role;
-
     if (t->request->permission == NULL)
         return ETCD_PERMISSION_NOT_GIVEN;
     if (!auth_range_is_valid(t->request->permission))
         return ETCD_INVALID_AUTH_MANAGEMENT;
     if (t->role == NULL)
         return ETCD_ROLE_NOT_FOUND;
-    if (t->request->may_log_grants && t->role->n_permissions >= SMALL_ROLE &&
-        accounts_n_grants(t->accounts, t->role->name) < GRANTS_MAX) {
-        auth_records_put_grant(t->records, t->role->name, t->state.revision,
-                               t->request->permission);
-    } else {
-        role = copy_role(t->role, NULL);
-        auth_role_grant(&role, t->request->permission);
-        rewrite_role(t, &role);
-        mem_free(role.permissions);
-    }
+    change_role(t, false);
     return next_revision_if_room(t);
 }
 
 static enum etcd_error
 role_revoke_permission(struct task *t)
 {
-    struct auth_role role;
-
     if (t->role == NULL)
         return ETCD_ROLE_NOT_FOUND;
-    role = copy_role(t->role, t->request->permission);
-    rewrite_role(t, &role);
-    mem_free(role.permissions);
-    return role.n_permissions < t->role->n_permissions ? next_revision(t)
-                                                       : ETCD_PERMISSION_NOT_GRANTED;
+    return change_role(t, true) ? next_revision(t) : ETCD_PERMISSION_NOT_GRANTED;
 }
 
 /* --- quotas ------------------------------------------------------------------------- */

@@ -85,7 +85,7 @@ auth_records_put_role(struct auth_records *list, const struct auth_role *role)
 
 void
 auth_records_put_grant(struct auth_records *list, struct t4_slice role, uint64_t revision,
-                       const struct auth_permission *p)
+                       const struct auth_permission *p, bool revokes)
 {
     struct auth_permission copy = *p;
     struct buffer name = {0};
@@ -93,6 +93,8 @@ auth_records_put_grant(struct auth_records *list, struct t4_slice role, uint64_t
     buffer_append_counted(&name, role);
     put_u64be(buffer_reserve(&name, 8), revision);
     name.len += 8;
+    if (revokes)
+        buffer_append_u8(&name, '-');
     put_permissions(list, ACCOUNTS_GRANT_PREFIX,
                     &(struct auth_role){buffer_slice(&name), &copy, 1});
     buffer_free(&name);
@@ -187,12 +189,15 @@ auth_role_decode(struct t4_slice name, struct t4_slice value, struct auth_role *
 }
 
 bool
-auth_grant_decode(struct t4_slice name, struct t4_slice value, struct auth_role *out)
+auth_grant_decode(struct t4_slice name, struct t4_slice value, struct auth_role *out,
+                  bool *revokes)
 {
     struct byte_reader r = reader_of(name);
+    bool is_valid = auth_role_decode(reader_counted(&r), value, out);
 
-    return auth_role_decode(reader_counted(&r), value, out) && !r.bad &&
-           reader_left(&r) == 8 && out->n_permissions == 1;
+    reader_u64(&r);
+    *revokes = reader_left(&r) == 1 && *r.next == '-';
+    return is_valid && !r.bad && reader_left(&r) == *revokes && out->n_permissions == 1;
 }
 
 bool

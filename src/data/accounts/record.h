@@ -9,7 +9,8 @@
  *                      counted range_end
  *   "auth/grant/" counted name, u64 auth revision (big endian)
  *                      like a role, with one permission: it was granted after the role's record
- *                      was written, and goes away when that is written again (data format 7)
+ *                      was written, and goes away when that is written again (data format 7).
+ *                      With a "-" after the revision, its range was revoked instead
  *   "auth/revoked/" name   u8 format (1), varint time_ms: other issuers' tokens for this name
  *                      are void unless they were issued later (data format 4)
  *   "auth/inherited/" and the rest of the key of a state, user, role or grant   what a branch took from its
@@ -85,7 +86,8 @@ void auth_records_put_state(struct auth_records *list, const struct auth_state *
 void auth_records_put_user(struct auth_records *list, const struct auth_user *user);
 void auth_records_put_role(struct auth_records *list, const struct auth_role *role);
 void auth_records_put_grant(struct auth_records *list, struct t4_slice role,
-                            uint64_t revision, const struct auth_permission *p);
+                            uint64_t revision, const struct auth_permission *p,
+                            bool revokes);
 void auth_records_put_revocation(struct auth_records *list, struct t4_slice name,
                                  uint64_t time_ms);
 /* prefix: one of ACCOUNTS_*_PREFIX. */
@@ -101,8 +103,8 @@ bool auth_state_decode(struct t4_slice value, struct auth_state *out);
 bool auth_user_decode(struct t4_slice name, struct t4_slice value, struct auth_user *out);
 bool auth_role_decode(struct t4_slice name, struct t4_slice value, struct auth_role *out);
 /* `name` is the key after its prefix. */
-bool auth_grant_decode(struct t4_slice name, struct t4_slice value,
-                       struct auth_role *out);
+bool auth_grant_decode(struct t4_slice name, struct t4_slice value, struct auth_role *out,
+                       bool *revokes);
 bool auth_revocation_decode(struct t4_slice value, uint64_t *time_ms);
 
 #endif
