@@ -24,6 +24,22 @@ type countingLogger struct {
 
 func (l *countingLogger) Infof(string, ...any) { l.lines.Add(1) }
 
+func TestListAllocatesInGroups(t *testing.T) {
+	n := open(t, t4.Config{})
+	var request t4.TxnRequest
+	for i := range 128 {
+		request.Success = append(request.Success, t4.TxnOp{Type: t4.TxnPut, Key: fmt.Sprintf("k%03d", i), Value: []byte("v")})
+	}
+	must(n.Txn(ctx, request))
+	var kvs []*t4.KeyValue
+	if allocations := testing.AllocsPerRun(3, func() { kvs = must(n.List("k")) }); allocations > 32 {
+		t.Errorf("a list of 128 keys made %v allocations", allocations)
+	}
+	if longer := append(kvs[0].Value, "more"...); string(longer) != "vmore" || kvs[1].Key != "k001" || kvs[127].Key != "k127" {
+		t.Errorf("appending to a value changed the list: %v", show(kvs...))
+	}
+}
+
 func TestLostDisk(t *testing.T) {
 	stores := []object.Store{object.URL("file://" + t.TempDir())}
 	if s3 := strings.Fields(os.Getenv("TEST_S3")); len(s3) > 0 {

@@ -45,11 +45,44 @@ func newKeyValue(kv *C.t4_kv) *KeyValue {
 	if kv == nil {
 		return nil
 	}
-	return &KeyValue{
-		Key: string(view(kv.key)), Value: append([]byte(nil), view(kv.value)...),
-		Revision: int64(kv.mod_revision), CreateRevision: int64(kv.create_revision),
-		Version: int64(kv.version), Lease: int64(kv.lease),
+	return newKeyValues(unsafe.Slice(kv, 1))[0]
+}
+
+// A list allocates its keys in groups of this size. A key that the program keeps holds on to its group.
+const groupKeys, groupBytes = 64, 16 << 10
+
+func newKeyValues(kvs []C.t4_kv) []*KeyValue {
+	if len(kvs) == 0 {
+		return nil
 	}
+	list := make([]*KeyValue, 0, len(kvs))
+	for len(kvs) > 0 {
+		n, size := 0, 0
+		for ; n < min(len(kvs), groupKeys) && size < groupBytes; n++ {
+			size += int(kvs[n].key.len + kvs[n].value.len)
+		}
+		group, bytes := make([]KeyValue, n), make([]byte, 0, size)
+		take := func(s C.struct_t4_slice) []byte {
+			if s.len == 0 {
+				return nil
+			}
+			start := len(bytes)
+			bytes = append(bytes, view(s)...)
+			return bytes[start:len(bytes):len(bytes)] // an append must not reach the next key
+		}
+		for i := range group {
+			kv := &kvs[i]
+			key := take(kv.key)
+			group[i] = KeyValue{
+				Key: unsafe.String(unsafe.SliceData(key), len(key)), Value: take(kv.value),
+				Revision: int64(kv.mod_revision), CreateRevision: int64(kv.create_revision),
+				Version: int64(kv.version), Lease: int64(kv.lease),
+			}
+			list = append(list, &group[i])
+		}
+		kvs = kvs[n:]
+	}
+	return list
 }
 
 // result is a copy of a t4_result.
@@ -62,10 +95,8 @@ type result struct {
 
 func newResult(r *C.t4_result) result {
 	copied := result{revision: int64(r.revision), count: int64(r.count), succeeded: r.succeeded != 0}
-	kvs, results := unsafe.Slice(r.kvs, r.n_kvs), unsafe.Slice(r.results, r.n_results)
-	for i := range kvs {
-		copied.kvs = append(copied.kvs, newKeyValue(&kvs[i]))
-	}
+	copied.kvs = newKeyValues(unsafe.Slice(r.kvs, r.n_kvs))
+	results := unsafe.Slice(r.results, r.n_results)
 	for i := range results {
 		copied.results = append(copied.results, newResult(&results[i]))
 	}

@@ -9,6 +9,7 @@ import os
 import select
 import shutil
 import signal
+import sys
 import tempfile
 import threading
 import unittest
@@ -116,6 +117,22 @@ class DatabaseTest(unittest.TestCase):
                     thread.join(0.01)
                 thread.join()
                 self.assertEqual((codes, handled()), ([1], before | (1 << number >> 1)))
+
+    def test_iteration_runs_little_python_for_each_key(self):
+        pairs = [(b"k%03d" % i, b"v" * (i % 3 * i)) for i in range(100)]
+        self.db.transaction(success=[t4.put(*pair) for pair in pairs])
+        lines = []
+
+        def trace(frame, event, arg):
+            lines.append(event == "line")
+            return trace
+
+        keys = self.db.range()
+        sys.settrace(trace)
+        found = list(keys)
+        sys.settrace(None)
+        self.assertEqual([kv[:2] for kv in found], pairs)
+        self.assertLess(sum(lines), len(pairs) / 2)
 
     def test_iteration(self):
         db = self.db

@@ -401,7 +401,7 @@ T4_API t4_status t4_iterator_next(t4_iterator *iterator, const t4_kv **out,
                                   t4_error *error);
 /*
  * The same for all keys that the iterator has fetched, which saves calls from another language.
- * *out is an array of *n keys, at least one.  Their bytes lie in order in one block of memory.
+ * *out is an array of *n keys, at least one.  Their keys and values alternate in one block, without gaps.
  */
 T4_API t4_status t4_iterator_next_batch(t4_iterator *iterator, const t4_kv **out,
                                         size_t *n, t4_error *error);

@@ -185,6 +185,17 @@ is_done(const t4_iterator *it)
            (it->request.limit > 0 && it->progress.given >= it->request.limit);
 }
 
+/* Closes the gaps between the keys and values, so that a binding can take them in one step. */
+static void
+pack(uint8_t *to, t4_kv *kvs, size_t n)
+{
+    for (t4_kv *kv = kvs; n-- > 0; kv++) {
+        kv->key.data = memmove(to, kv->key.data, kv->key.len);
+        kv->value.data = memmove(to + kv->key.len, kv->value.data, kv->value.len);
+        to += kv->key.len + kv->value.len;
+    }
+}
+
 /* The next keys, none if there are no more.  Within a call. */
 static t4_status
 fetch(t4_iterator *it, t4_error *error)
@@ -298,6 +309,8 @@ t4_iterator_next_batch(t4_iterator *it, const t4_kv **out, size_t *n, t4_error *
 
     *n = st == T4_OK ? it->n - it->next + 1 : 0;
     it->next = it->n;
+    if (*n > 0)
+        pack((uint8_t *)(uintptr_t)(*out)->key.data, (t4_kv *)(uintptr_t)*out, *n);
     return st;
 }
 

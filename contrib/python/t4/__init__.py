@@ -18,11 +18,12 @@ SPDX-License-Identifier: Apache-2.0
 
 import collections
 import datetime
+import io
+import itertools
 import json
 import math
 import os
 import select
-import struct
 import sys
 import time
 from typing import Any, Callable, Iterable, Iterator, NamedTuple, Optional, TypeVar, Union
@@ -323,8 +324,8 @@ class Report(NamedTuple):
 
 
 # Reading a struct member by member through cffi costs more than the library's whole call.
-_KV = struct.Struct("PNPNqqqq")
-assert _KV.size == ffi.sizeof("t4_kv")
+_KV_BYTES = 8 * 8
+assert _KV_BYTES == ffi.sizeof("t4_kv")
 _new_tuple = tuple.__new__
 
 
@@ -337,15 +338,12 @@ def _kv(kv: Any) -> KeyValue:
                                  kv.version, kv.lease))
 
 
-def _batch(kvs: Any, n: int) -> list[KeyValue]:
-    """Converts the keys from t4_iterator_next_batch(), with one copy of their block of memory."""
-    rows = ffi.buffer(kvs, n * _KV.size)
-    base = _KV.unpack_from(rows)[0]
-    key, key_size, value, value_size, *_ = _KV.unpack_from(rows, (n - 1) * _KV.size)
-    block = ffi.buffer(kvs.key.data, (value + value_size if value_size else key + key_size) - base)[:]
-    return [_new_tuple(KeyValue, (block[(start := key - base):start + key_size],
-                                  block[(start := value - base):start + value_size], created, modified, version, lease))
-            for key, key_size, value, value_size, created, modified, version, lease in _KV.iter_unpack(rows)]
+def _batch(kvs: Any, n: int) -> Iterator[KeyValue]:
+    """Converts the keys from t4_iterator_next_batch(), without running Python code for each."""
+    words = memoryview(ffi.buffer(kvs, n * _KV_BYTES)[:]).cast("q")
+    keys, key_sizes, values, value_sizes, *numbers = (words[i::8] for i in range(8))
+    read = io.BytesIO(ffi.buffer(kvs.key.data, values[-1] + value_sizes[-1] - keys[0])[:]).read
+    return map(_new_tuple, itertools.repeat(KeyValue), zip(map(read, key_sizes), map(read, value_sizes), *numbers))
 
 
 _PERIODS = {_lib.T4_PERIOD_WINDOW: "window", _lib.T4_PERIOD_GAP: "gap",
