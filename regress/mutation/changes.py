@@ -21,7 +21,8 @@ AREAS = {
     "authorizes": """src/service/permit.c src/node/evaluation/users.c src/auth/tokens.c src/auth/simple.c src/auth/jwt.c src/auth/signer.c
         src/auth/foreign.c plugins/rbac/*.c""",
     "repairs": """src/data/checkpoint/repair*.c src/data/scrub/*.c src/log/wal/repair.c src/log/wal/recover.c
-        src/log/leadership/heal.c src/node/lead/lead_repair.c src/node/checking/rebuild.c src/recover/repair/*.c src/log/leadership/loss.c""",
+        src/log/leadership/heal.c src/node/lead/lead_repair.c src/node/checking/rebuild.c src/recover/repair/*.c src/log/leadership/loss.c
+        src/log/objectlog/survey.c""",
     "elects": """src/log/replication/vot*.c src/log/replication/lock.c src/log/replication/compare.c src/log/replication/members.c
         src/log/replication/terms.c src/log/objectlog/take.c src/log/leadership/acquire.c src/log/leadership/turn.c
         src/log/leadership/join*.c src/node/member/member_lock.c""",

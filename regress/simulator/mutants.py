@@ -255,7 +255,7 @@ SERVER_MUTANTS = {
     "lost-file-is-never-rewritten": [
         ("src/node/lead/lead.c", ".copy = {engine_copy_records, l->core->mvcc},", ""),
         ("src/data/checkpoint/repair.c", "status = checkpoint_anew(c, true, error);", ";")],
-    "lost-segment-stops-failover": [("src/log/leadership/loss.c", "pass_gaps(l, &first, error)", "refuse(l, &first, error)")],
+    "lost-segment-stops-failover": [("src/log/leadership/loss.c", "pass_gaps(l, &f, error)", "refuse(l, &f, error)")],
     "damaged-lock-is-final": [("src/recover/repair/lock.c", "status = write_lock(r, l, how, error);", "")],
     "old-lock-makes-two-leaders": [
         ("src/log/objectlog/log.c", "s->term == c->term && s->fence &&", "false &&"),

@@ -10,6 +10,7 @@
 
 #include "checkpoint_bed.h"
 #include "log/objectlog/damage.h"
+#include "log/objectlog/survey.h"
 #include "spy_store.h"
 
 static bool

@@ -20,8 +20,8 @@
 #include "format/epoch.h"
 #include "log/leadership/recovery.h"
 #include "log/objectlog/compare.h"
-#include "log/objectlog/damage.h"
 #include "log/objectlog/site.h"
+#include "log/objectlog/survey.h"
 #include "plugin/object/redirect.h"
 #include "plugin/object/seal.h"
 #include "recover/recover_int.h"
@@ -32,7 +32,6 @@
 #define READERS 16u
 #define PATIENCE_NS                                                                      \
     (10 * SECOND) /* for one request; a lost store must not hold up the rest */
-#define SEAL_MAGIC "t4seal"
 
 static struct object_options
 options_for(const struct inventory *i, const struct found_copy *c)
@@ -136,79 +135,42 @@ note_failure(struct inventory *i, struct found_database *d, const struct error *
 
 /* --- the small objects -------------------------------------------------------------- */
 
-struct roots {
-    struct objectlog *log;
-    struct buffer text;
-    struct cluster_object cluster;
-    struct manifest_object manifest;
-    bool has_cluster, has_manifest, has_other, is_claimed;
-    const char *lost;               /* the key of one that is */
-    char last_slot[SLOT_KEY_BYTES]; /* its key; set only if a small object is lost */
+struct remains {
+    bool has_log; /* a slot or a checkpoint */
+    bool is_claimed;
 };
 
-/* Leaves r->text empty if the object is missing, or if the store cannot return it. */
 static t4_status
-fetch_small(struct roots *r, const char *key, struct error *error)
+note_claim(void *is_claimed, struct t4_slice key, const struct t4_object_info *)
 {
-    t4_status status = objectlog_fetch(r->log, key, OBJECT_TEXT_MAX, &r->text, error);
-
-    if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT)
-        buffer_clear(&r->text);
-    if (slice_has_prefix(buffer_slice(&r->text), slice_str(SEAL_MAGIC))) {
-        error_set(error, T4_E_INVALID, "the store is sealed");
-        return error_hint(
-            error,
-            "write seal+ before its URL, and add --object-store-encryption-key-file");
-    }
-    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
-}
-
-static t4_status
-take_verdict(struct roots *r, const char *key, t4_status decoded, bool *has,
-             struct error *error)
-{
-    *has = decoded == T4_OK;
-    if (!*has)
-        r->lost = key;
-    return decoded == T4_E_UNSUPPORTED
-               ? error_set(error, decoded,
-                           "the object %s was written by a newer version of t4", key)
-               : T4_OK;
-}
-
-static t4_status
-note_key(void *roots, struct t4_slice key, const struct t4_object_info *info)
-{
-    struct roots *r = roots;
-    uint64_t slot;
-
-    (void)info;
-    if (slot_key_parse(key, &slot))
-        slot_key(r->last_slot, slot);
-    r->is_claimed |= slice_equal(key, slice_str(MOVING_KEY)) ||
-                     slice_equal(key, slice_str(RESTORING_KEY));
-    r->has_other |= slice_has_prefix(key, slice_str("checkpoint/")) ||
-                    slice_has_prefix(key, slice_str("wal/")) ||
-                    slice_equal(key, slice_str(LOCK_KEY)) ||
-                    slice_equal(key, slice_str(MANIFEST_KEY));
+    *(bool *)is_claimed |= slice_equal(key, slice_str(MOVING_KEY)) ||
+                           slice_equal(key, slice_str(RESTORING_KEY));
     return T4_OK;
 }
 
 static t4_status
-list_remains(struct roots *r, struct found_database *d, struct error *error)
+list_remains(struct objectlog *log, struct remains *r, struct found_database *d,
+             struct error *error)
 {
-    static const char *const prefixes[] = {"checkpoint/", "wal/",     LOCK_KEY,
-                                           MANIFEST_KEY,  MOVING_KEY, RESTORING_KEY};
-    t4_status status = objectlog_list(r->log, RESEED_MARK_PREFIX, "", object_note_any,
-                                      &d->has_reseed_mark, error);
+    const struct {
+        const char *prefix;
+        t4_list_fn *note;
+        bool *has;
+    } kinds[] = {{RESEED_MARK_PREFIX, object_note_any, &d->has_reseed_mark},
+                 {"checkpoint/", object_note_any, &r->has_log},
+                 {"wal/", object_note_any, &r->has_log},
+                 {MOVING_KEY, note_claim, &r->is_claimed},
+                 {RESTORING_KEY, note_claim, &r->is_claimed}};
 
-    for (size_t k = 0; k < sizeof prefixes / sizeof prefixes[0] &&
-                       (status == T4_OK || status == T4_E_CORRUPT);
-         k++) {
-        status = objectlog_list(r->log, prefixes[k], "", note_key, r, error);
-        r->has_other |= status == T4_E_CORRUPT; /* a truncated file */
+    for (size_t k = 0; k < sizeof kinds / sizeof kinds[0]; k++) {
+        t4_status status =
+            objectlog_list(log, kinds[k].prefix, "", kinds[k].note, kinds[k].has, error);
+
+        r->has_log |= status == T4_E_CORRUPT; /* a truncated file */
+        if (status != T4_OK && status != T4_E_CORRUPT)
+            return status;
     }
-    return status == T4_E_CORRUPT ? T4_OK : status;
+    return T4_OK;
 }
 
 /*
@@ -216,17 +178,14 @@ list_remains(struct roots *r, struct found_database *d, struct error *error)
  * gives `cluster` back, but leaves its segments.
  */
 static t4_status
-ask_last_segment(struct roots *r, struct found_database *d, struct error *error)
+ask_last_segment(struct objectlog *log, struct found_database *d, struct error *error)
 {
-    t4_status status = T4_E_NOTFOUND;
-    struct segment s;
+    struct chain_slot last;
+    t4_status status = survey_last_slot(log, &last, error);
 
-    if (r->last_slot[0] != '\0')
-        status =
-            objectlog_fetch(r->log, r->last_slot, SEGMENT_OBJECT_MAX, &r->text, error);
-    if (status == T4_OK && segment_decode(buffer_slice(&r->text), &s) == T4_OK) {
-        d->has_two_owners = r->has_cluster && s.lineage != d->lineage;
-        d->lineage = s.lineage;
+    if (last.state >= SLOT_FENCE) {
+        d->has_two_owners = d->has_cluster && last.head.lineage != d->lineage;
+        d->lineage = last.head.lineage;
     }
     /* The seal key is wrong, or was not given. */
     return status == T4_E_DENIED || status == T4_E_INVALID ? status : T4_OK;
@@ -234,64 +193,62 @@ ask_last_segment(struct roots *r, struct found_database *d, struct error *error)
 
 /* Without that object, a seal can neither find nor add a checkpoint's files. */
 static bool
-has_lost_names(struct roots *r)
+has_lost_names(struct objectlog *log)
 {
     struct error ignored = {0};
+    struct buffer text = {0};
     t4_status status =
-        objectlog_list(r->log, "sst/", "", object_note_any, &(bool){false}, &ignored);
+        objectlog_list(log, "sst/", "", object_note_any, &(bool){false}, &ignored);
 
     if (status != T4_E_UNAVAILABLE)
         return false;
-    status = objectlog_fetch(r->log, SEAL_NAMES_KEY, OBJECT_TEXT_MAX, &r->text, &ignored);
-    if (status == T4_OK && r->text.len > 0) /* it is a secret */
-        explicit_bzero(r->text.data, r->text.len);
+    status = objectlog_fetch(log, SEAL_NAMES_KEY, OBJECT_TEXT_MAX, &text, &ignored);
+    if (status == T4_OK && text.len > 0) /* it is a secret */
+        explicit_bzero(text.data, text.len);
+    buffer_free(&text);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT;
 }
 
-/* A term enters the lock first, so a lock that is read after the manifest cannot be behind. */
 static t4_status
-read_roots(struct inventory *i, struct roots *r, struct found_database *d,
+read_roots(struct inventory *i, struct objectlog *log, struct found_database *d,
            struct error *error)
 {
-    t4_status status = fetch_small(r, CLUSTER_KEY, error);
-    bool has_lock = false;
+    const struct manifest_object *m = objectlog_manifest(log);
+    struct remains left = {};
+    bool has_lock, has_manifest;
+    struct roots r;
+    t4_status status = survey_roots(log, &r, error);
 
-    if (status == T4_OK)
-        status = take_verdict(r, CLUSTER_KEY,
-                              cluster_decode(buffer_slice(&r->text), &r->cluster),
-                              &r->has_cluster, error);
-    if (status == T4_OK && (status = fetch_small(r, MANIFEST_KEY, error)) == T4_OK)
-        status = take_verdict(r, MANIFEST_KEY,
-                              manifest_decode(buffer_slice(&r->text), &r->manifest),
-                              &r->has_manifest, error);
-    if (status == T4_OK && (status = fetch_small(r, LOCK_KEY, error)) == T4_OK)
-        status = take_verdict(r, LOCK_KEY, lock_decode(buffer_slice(&r->text), &d->lock),
-                              &has_lock, error);
-    if (!has_lock)
-        d->lock = (struct lock_object){0};
-    if (status == T4_OK && r->lost != NULL)
-        status = list_remains(r, d, error);
+    if (r.is_sealed) {
+        error_set(error, T4_E_INVALID, "the store is sealed");
+        return error_hint(
+            error,
+            "write seal+ before its URL, and add --object-store-encryption-key-file");
+    }
+    if (status == T4_OK && r.lost != NULL)
+        status = list_remains(log, &left, d, error);
     if (status != T4_OK)
         return status;
+    left.has_log |= r.lock.state != STORED_MISSING || r.manifest.state != STORED_MISSING;
+    has_lock = r.lock.state == STORED_INTACT;
     /* A re-seed writes its manifest before the lock, and every leader raises the counter. */
-    r->has_manifest &= has_lock || !epoch_begins_at(r->manifest.counter);
-    d->lineage = has_lock          ? d->lock.lineage
-                 : r->has_manifest ? r->manifest.lineage
-                 : r->has_cluster  ? r->cluster.lineage
-                                   : 0;
-    d->has_cluster = r->has_cluster;
+    has_manifest =
+        r.manifest.state == STORED_INTACT && (has_lock || !epoch_begins_at(m->counter));
+    d->lock = *objectlog_lock(log);
+    d->lineage = has_lock ? d->lock.lineage : has_manifest ? m->lineage : r.ids.lineage;
+    d->has_cluster = r.cluster.state == STORED_INTACT;
     d->lock_counter = d->lock.counter;
-    d->manifest_counter = r->has_manifest ? r->manifest.counter : 0;
-    d->is_mixed = r->lost == NULL && d->lock.term < r->manifest.term;
-    d->state = r->is_claimed && !r->has_cluster  ? STATE_UNFINISHED
-               : r->lost == NULL && !d->is_mixed ? STATE_SOUND
-               : has_lock || r->has_manifest     ? STATE_DAMAGED
-               : r->has_other                    ? STATE_ROOTLESS
-                                                 : STATE_EMPTY;
-    if (d->state == STATE_ROOTLESS && (status = ask_last_segment(r, d, error)) != T4_OK)
+    d->manifest_counter = has_manifest ? m->counter : 0;
+    d->is_mixed = r.has_old_lock;
+    d->state = left.is_claimed && !d->has_cluster ? STATE_UNFINISHED
+               : r.lost == NULL && !d->is_mixed   ? STATE_SOUND
+               : has_lock || has_manifest         ? STATE_DAMAGED
+               : left.has_log                     ? STATE_ROOTLESS
+                                                  : STATE_EMPTY;
+    if (d->state == STATE_ROOTLESS && (status = ask_last_segment(log, d, error)) != T4_OK)
         return status;
     d->has_lost_names = d->name[0] == '\0' && d->state != STATE_EMPTY &&
-                        seal_covers(d->place) && has_lost_names(r);
+                        seal_covers(d->place) && has_lost_names(log);
     if (d->state == STATE_UNFINISHED)
         d->problem = "a restore or a move has begun to fill it";
     else if (d->state == STATE_ROOTLESS)
@@ -299,7 +256,7 @@ read_roots(struct inventory *i, struct roots *r, struct found_database *d,
     else if (d->is_mixed)
         d->problem = "its lock was replaced by an older one";
     else if (d->state == STATE_DAMAGED)
-        d->problem = inventory_text(i, "its object %s is missing or damaged", r->lost);
+        d->problem = inventory_text(i, "its object %s is missing or damaged", r.lost);
     return T4_OK;
 }
 
@@ -415,26 +372,31 @@ take_end(struct objectlog *log, const struct recovery *r, struct found_database 
 }
 
 static void
-judge_end(const struct chain_end *end, bool is_broken, struct found_database *d)
+take_losses(const struct log_survey *s, uint64_t floor_index, struct found_database *d)
 {
-    uint64_t index = d->summary.last_index;
-    /* A leader that dies leaves a gap among the segments that were on their way. */
-    bool has_gap = end->known_index > index &&
-                   (end->has_proven_gap || end->last - end->first >= WINDOW_MAX);
+    const struct chain_end *rest = &s->rest;
+    const uint64_t index = d->summary.last_index,
+                   reached[] = {index,
+                                s->by_lock.index,
+                                s->proven.index,
+                                s->voided.index,
+                                log_is_broken(s) ? rest->known_index : 0,
+                                log_is_broken(s) ? rest->intact.last_index : 0};
 
-    d->stored_index = has_gap || is_broken ? end->known_index : index;
-    if (is_broken && end->intact.last_index > d->stored_index) /* an archive has them */
-        d->stored_index = end->intact.last_index;
-    if (d->lock.released_index > d->stored_index &&
-        d->lock.released_revision >= d->revision)
-        d->stored_index = d->lock.released_index;
-    d->later_revision = end->known_revision > d->lock.released_revision
-                            ? end->known_revision
+    for (size_t k = 0; k < sizeof reached / sizeof reached[0]; k++)
+        if (reached[k] > d->stored_index)
+            d->stored_index = reached[k];
+    d->later_revision = rest->known_revision > d->lock.released_revision
+                            ? rest->known_revision
                             : d->lock.released_revision;
-    d->has_damaged_end = chain_end_is_lost(end);
-    d->has_lost_end = d->has_damaged_end || is_broken || d->stored_index > index;
-    d->has_free_slot = end->known_index > index;
-    d->has_lost_fence = d->has_lost_end && end->has_empty_gap;
+    d->archived_index =
+        s->end == END_LOST_ARCHIVE && index < floor_index ? floor_index : 0;
+    d->has_archived_slots = d->archived_index != 0 && s->has_archived_slots;
+    d->stray_slot = s->end == END_STRAY_SLOT ? s->tail.next_slot : 0;
+    d->has_damaged_end = chain_end_is_lost(rest);
+    d->has_lost_end = d->has_damaged_end || log_is_broken(s) || d->stored_index > index;
+    d->has_free_slot = s->pending.index > index;
+    d->has_lost_fence = d->has_lost_end && s->successor.number != 0;
     if (d->has_lost_end && d->problem == NULL)
         d->problem = d->archived_index != 0 ? "an archive of its log is lost or damaged"
                                             : "the end of its log is lost or damaged";
@@ -442,19 +404,11 @@ judge_end(const struct chain_end *end, bool is_broken, struct found_database *d)
 
 /* A term enters the lock first.  A new leader may have come since we read it, so we look again. */
 static bool
-has_later_slots(struct objectlog *log, const struct chain_end *end,
-                const struct found_database *d)
+has_later_slots(struct objectlog *log, uint64_t term, const struct found_database *d)
 {
-    struct buffer text = {0};
-    struct lock_object now;
-    bool has = d->state == STATE_SOUND && end->highest_term > d->lock.term &&
-               objectlog_fetch(log, LOCK_KEY, OBJECT_TEXT_MAX, &text,
-                               &(struct error){0}) == T4_OK &&
-               lock_decode(buffer_slice(&text), &now) == T4_OK &&
-               end->highest_term > now.term;
-
-    buffer_free(&text);
-    return has;
+    return d->state == STATE_SOUND && term > d->lock.term &&
+           objectlog_look_at_lock(log, &(struct error){0}) == T4_OK &&
+           term > objectlog_lock(log)->term;
 }
 
 static t4_status
@@ -504,48 +458,24 @@ lacks_checkpoint(const struct inventory *i, struct objectlog *log,
 }
 
 static t4_status
-read_log(const struct inventory *i, struct object_store *store, struct found_database *d,
+read_log(const struct inventory *i, struct objectlog *log, struct found_database *d,
          struct error *error)
 {
-    struct objectlog_options options = reader_options(i, store);
     struct recovery *r = mem_zalloc(sizeof *r);
-    struct chain_end end = {0};
-    enum objectlog_found found;
-    struct objectlog *log;
-    t4_status status;
+    struct log_survey s = {};
+    t4_status status = recovery_survey(log, r, &s, error);
 
-    options.assumed_lock = &d->lock;
-    status = objectlog_open(&options, &log, &found, error);
-    if (status == T4_OK)
-        status = objectlog_survey_end(log, UINT64_MAX, &end, error);
-    if (status == T4_OK)
-        status = recovery_find_end(log, r, error);
-    if (log != NULL &&
-        (status == T4_OK || status == T4_E_CORRUPT || status == T4_E_INVALID)) {
+    if (status == T4_OK) {
         take_end(log, r, d);
-        if (status == T4_OK)
-            end.known_index =
-                segment_was_given_up(objectlog_manifest(log), end.valid_slot,
-                                     end.valid_term, d->summary.last_term)
-                    ? d->summary.last_index
-                    : end.valid_index;
-        if (status == T4_E_CORRUPT &&
-            r->last.index < objectlog_manifest(log)->floor.last_index &&
-            objectlog_failed_slot(log) == 0)
-            d->archived_index = objectlog_manifest(log)->floor.last_index;
-        judge_end(&end, status != T4_OK, d);
-        d->stray_slot = objectlog_stray_slot(log);
+        take_losses(&s, objectlog_manifest(log)->floor.last_index, d);
         d->lacks_checkpoint = lacks_checkpoint(i, log, d);
-        d->has_later_slots = has_later_slots(log, &end, d);
+        d->has_later_slots = has_later_slots(log, s.rest.highest_term, d);
         d->has_lost_history = d->is_dropped && history_is_damaged(log);
         compare_with_earlier(i, log, d);
         if (d->copy->kind == KIND_STORE)
             compare_entries(i, log, d);
-        status = d->archived_index != 0
-                     ? objectlog_find_archived_slots(log, &d->has_archived_slots, error)
-                     : T4_OK;
     }
-    objectlog_close(log);
+    log_survey_free(&s);
     mem_free(r);
     return status;
 }
@@ -557,25 +487,23 @@ read_database(struct inventory *i, struct object_store *store, struct found_data
               bool with_log)
 {
     const struct objectlog_options options = reader_options(i, store);
-    struct roots *r = mem_zalloc(sizeof *r);
+    struct objectlog *log = objectlog_new(&options);
     struct error error = {0};
     t4_status status;
 
-    r->log = objectlog_new(&options);
     d->place = inventory_text(i, "%s%s", object_url(store),
                               d->copy->url + strcspn(d->copy->url, "?"));
     d->problem = NULL;
-    status = read_roots(i, r, d, &error);
+    status = read_roots(i, log, d, &error);
     if (status == T4_OK && with_log && d->state == STATE_EMPTY)
-        objectlog_list(r->log, BRANCHES_PREFIX, "", object_note_any,
-                       &d->has_left_branches, &(struct error){0});
-    if (status == T4_OK && with_log && r->has_manifest && d->state != STATE_UNFINISHED)
-        status = read_log(i, store, d, &error);
+        objectlog_list(log, BRANCHES_PREFIX, "", object_note_any, &d->has_left_branches,
+                       &(struct error){0});
+    if (status == T4_OK && with_log && d->manifest_counter > 0 &&
+        d->state != STATE_UNFINISHED)
+        status = read_log(i, log, d, &error);
     if (status != T4_OK)
         note_failure(i, d, &error);
-    objectlog_close(r->log);
-    buffer_free(&r->text);
-    mem_free(r);
+    objectlog_close(log);
 }
 
 struct queued_branch {

@@ -563,9 +563,9 @@ check_free_slot(struct round *r, uint64_t listed)
         if ((status = round_get(r, d->folder, key)) != T4_OK && status != T4_E_NOTFOUND)
             return status;
         is_lost = status == T4_OK &&
-                  segment_decode(buffer_slice(&r->body), &s) == T4_OK && !s.fence &&
-                  s.term >= d->end.term &&
-                  segment_was_sent_after(&s, d->end.term, d->end.last_index);
+                  segment_decode(buffer_slice(&r->body), &s) == T4_OK &&
+                  segment_proves_gap(&s, slot - d->end.next_slot, d->end.term,
+                                     d->end.last_index);
         /* After a switchover, the new leader must pass the slots that are filled here. */
         if (r->is_following && status == T4_OK && !is_lost &&
             s.term <= d->manifest.term && (s.fence || s.term < d->end.term) &&

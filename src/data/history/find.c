@@ -12,7 +12,7 @@
 #include "base/usage/workers.h"
 #include "data/history/history.h"
 #include "format/entry.h"
-#include "log/objectlog/damage.h"
+#include "log/objectlog/survey.h"
 
 static bool
 is_within(const struct history_moment *m, uint64_t index, int64_t revision,

@@ -11,7 +11,7 @@
 #include "base/memory.h"
 #include "data/history/history.h"
 #include "format/record.h"
-#include "log/objectlog/damage.h"
+#include "log/objectlog/survey.h"
 #include "plugin/object/fate.h"
 
 #define FILES_AHEAD 8u

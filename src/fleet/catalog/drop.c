@@ -16,7 +16,7 @@
 #include "data/history/history.h"
 #include "fleet/catalog/catalog_int.h"
 #include "fleet/catalog/stored.h"
-#include "log/objectlog/damage.h"
+#include "log/objectlog/survey.h"
 #include "plugin/object/guest.h"
 
 #define MARK "a dropped database" /* tells our mark from that of t4 branch unfork */
@@ -117,7 +117,7 @@ has_lost_data(const struct record *r, const struct family *f)
         struct chain_end end = {0};
 
         if (status == T4_OK)
-            objectlog_survey_end(f->at[i].log, UINT64_MAX, &end, &(struct error){0});
+            survey_end(f->at[i].log, UINT64_MAX, &end, &(struct error){0});
         has = status == T4_E_CORRUPT || end.n_damaged > 0;
     }
     return has;

@@ -7,7 +7,7 @@
 
 #include "log/leadership/join_int.h"
 #include "log/leadership/voter.h"
-#include "log/objectlog/damage.h"
+#include "log/objectlog/survey.h"
 
 #define PATIENCE_NS (3 * SECOND) /* with a store that is silent, or keeps failing */
 #define RETRY_NS (SECOND / 4)
@@ -142,7 +142,7 @@ compare_segments(struct join *j, const struct objectlog_options *options,
     struct chain_end end;
 
     /* What it has found before a failure counts too. */
-    (void)objectlog_survey_end(chain, UINT64_MAX, &end, &(struct error){0});
+    (void)survey_end(chain, UINT64_MAX, &end, &(struct error){0});
     objectlog_close(chain);
     j->is_behind = end.known_index > j->l->local_end;
     return j->is_behind ? not_in_log(end.known_index, error) : T4_E_CORRUPT;

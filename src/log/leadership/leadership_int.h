@@ -36,6 +36,7 @@
 #include "log/objectlog/damage.h"
 #include "log/objectlog/newest.h"
 #include "log/objectlog/objectlog.h"
+#include "log/objectlog/survey.h"
 
 #define MEMORY_NS (60 * SECOND) /* between routine writes of store-memory */
 #define PATH_MAX_BYTES 4200

@@ -1,16 +1,12 @@
 /*
  * loss.c - detects that the store has lost part of the log.
  *
- * A log that lost segments simply looks shorter to a reader. We therefore compare it with
- * these witnesses:
- *   leader-lock       the log's end when the holder last wrote the lock
- *   the manifest      the place of the newest checkpoint
- *   store-memory      the place up to which this directory has read
- *   store-slots       the slots that this directory has filled, if its log has lost their entries
- *   later segments    those sent only after the missing one was stored
- * A gap below segments that were in flight with it proves nothing, because a killed
- * leader leaves such gaps. We check before taking the term, or our fence would fill the
- * slot that the lost segment must be restored to.
+ * The survey (log/objectlog/survey.h) compares the log with what the store itself shows.  We add
+ * two witnesses from our directory:
+ *   store-memory      the place up to which it has read
+ *   store-slots       the slots that it has filled, if its log has lost their entries
+ * We check before taking the term, or our fence would fill the slot that the lost segment must be
+ * restored to.
  *
  * We pass a gap that the newest checkpoint or our own log covers, and leave its slots free.
  * The checkpointer then repairs it (data/checkpoint/repair.c). The directory that led last
@@ -32,67 +28,28 @@
 
 #include "base/hints.h"
 #include "base/log.h"
-#include "format/codec/codec.h"
 #include "format/entry.h"
 #include "log/leadership/join_int.h"
 
-#define BEHIND_MAX 64u /* slots to examine after the gap */
-#define LOOKS 3u       /* reads of a slot before we call it lost */
+#define LOOKS 3u /* reads of a slot before we call it lost */
 #define LOOK_NS (SECOND / 2)
 #define RESTORE_WAIT_NS (10 * SECOND) /* for another member to restore its slots */
 
-/* The raw slots from some place on, and what they hold. */
 struct findings {
     struct chain_floor from;
-    uint64_t free;               /* first slot that is not there */
-    uint64_t behind[BEHIND_MAX]; /* filled slots above it */
-    uint32_t n_behind, n_fences; /* how many, and how many of those are fences */
-    uint64_t last;               /* the highest of them; 0: none */
-    uint64_t last_written;       /* the same without the fences */
-    uint64_t highest_term;       /* of their segments */
-    /* The log up to the free slot, if it had to be read. */
-    struct objectlog_tail tail;
-    int64_t revision;
-    uint64_t time_ms; /* of its last entry; 0: none was read */
-    /* The furthest point that a witness reports. */
-    uint64_t known_index;
-    int64_t known_revision;
-    uint64_t lost_to; /* slots below it were there; 0: nothing is lost */
-    char says[300];   /* the first witness's evidence */
+    struct log_survey log; /* from there on; it is read only if a witness doubts it */
+    struct reach known; /* the furthest that a witness reports; slot 0: nothing is lost */
+    char missing[200];  /* the keys of the lost slots */
+    char says[300];     /* the first witness's evidence */
 };
 
 /* --- what is there ---------------------------------------------------------------------------- */
 
-static t4_status
-note_slot(void *arg, struct t4_slice key, const struct t4_object_info *info)
+/* The highest filled slot after the free one, or 0. */
+static uint64_t
+last_behind(const struct findings *f)
 {
-    struct findings *f = arg;
-    uint64_t slot;
-
-    (void)info;
-    if (!slot_key_parse(key, &slot) || slot < f->free)
-        return T4_OK;
-    if (slot == f->free) {
-        f->free++;
-        return T4_OK;
-    }
-    if (f->n_behind < BEHIND_MAX)
-        f->behind[f->n_behind++] = slot;
-    f->last = slot;
-    return T4_OK;
-}
-
-static t4_status
-list_slots(struct leadership *l, struct findings *f, struct error *error)
-{
-    char after[SLOT_KEY_BYTES] = "wal/";
-
-    f->free = f->from.next_slot;
-    f->n_behind = 0;
-    f->last = 0;
-    if (f->free > 0)
-        slot_key(after, f->free - 1);
-    return objectlog_walk(l->chain, "wal/", after, note_slot, f, error);
+    return f->log.last > f->log.free ? f->log.last : 0;
 }
 
 /*
@@ -123,30 +80,11 @@ follow_floor(struct leadership *l, struct findings *f, bool *moved, struct error
     const struct chain_floor *floor = &objectlog_manifest(l->chain)->floor;
     t4_status status = objectlog_refresh_manifest(l->chain, error);
 
-    *moved = floor->next_slot > f->free;
+    *moved = floor->next_slot > f->log.free;
     if (*moved)
         f->from = *floor;
     /* It was intact a moment ago; the next opening decides. */
     return status == T4_E_CORRUPT ? (error->status = T4_E_UNAVAILABLE) : status;
-}
-
-/* --- the log up to the free slot ------------------------------------------------------------------ */
-
-static t4_status
-note_revision(void *arg, uint64_t index, struct t4_slice entry,
-              const struct segment *segment, struct error *error)
-{
-    struct findings *f = arg;
-    struct byte_reader r = reader_of(entry);
-    struct entry e;
-
-    (void)segment;
-    if (!entry_decode_head(&r, &e))
-        return error_set(error, T4_E_CORRUPT,
-                         "entry %" PRIu64 " in the store cannot be decoded", index);
-    f->revision = e.revision;
-    f->time_ms = e.time_ms;
-    return T4_OK;
 }
 
 static bool
@@ -163,19 +101,13 @@ read_log(struct leadership *l, struct findings *f, struct error *error)
     const struct manifest_object *m = objectlog_manifest(l->chain);
     struct chain_floor place = f->from;
 
-    f->revision = place.last_index == 0 ? 1 : 0; /* 0: not known */
     if (m->n_checkpoints > 0 && m->newest.place.next_slot >= place.next_slot &&
-        m->newest.place.next_slot <= f->free) {
+        m->newest.place.next_slot <= f->log.free)
         place = m->newest.place;
-        f->revision = m->newest.revision;
-    }
     if (remembers_place(l) && l->memory.place.next_slot > place.next_slot &&
-        l->memory.place.next_slot <= f->free) {
+        l->memory.place.next_slot <= f->log.free)
         place = l->memory.place;
-        f->revision = 0;
-    }
-    objectlog_begin_at(l->chain, &place);
-    return objectlog_read(l->chain, note_revision, f, &f->tail, error);
+    return survey_read(l->chain, &place, nullptr, nullptr, &f->log, error);
 }
 
 /* --- witnesses ------------------------------------------------------------------------------------- */
@@ -194,12 +126,12 @@ note_known(struct findings *f, uint64_t index, int64_t revision, uint64_t to,
     if (f->says[0] == '\0')
         vsnprintf(f->says, sizeof f->says, format, args);
     va_end(args);
-    if (index > f->known_index)
-        f->known_index = index;
-    if (revision > f->known_revision)
-        f->known_revision = revision;
-    if (to > f->lost_to)
-        f->lost_to = to;
+    if (index > f->known.index)
+        f->known.index = index;
+    if (revision > f->known.revision)
+        f->known.revision = revision;
+    if (to > f->known.slot)
+        f->known.slot = to;
 }
 
 static void
@@ -209,13 +141,13 @@ ask_places(const struct leadership *l, struct findings *f)
     const struct chain_floor *own = &l->memory.place;
     char key[CHECKPOINT_KEY_BYTES];
 
-    if (m->n_checkpoints > 0 && m->newest.place.next_slot > f->free) {
+    if (m->n_checkpoints > 0 && m->newest.place.next_slot > f->log.free) {
         checkpoint_key(key, m->newest.term, m->newest.revision, m->newest.index);
         note_known(f, m->newest.index, m->newest.revision, m->newest.place.next_slot,
                    "%s covers the log up to segment %" PRIu64, key,
                    m->newest.place.next_slot - 1);
     }
-    if (remembers_place(l) && own->next_slot > f->free)
+    if (remembers_place(l) && own->next_slot > f->log.free)
         note_known(f, own->last_index, 0, own->next_slot,
                    "this data directory has read the log up to segment %" PRIu64,
                    own->next_slot - 1);
@@ -230,7 +162,7 @@ ask_own_slots(const struct leadership *l, struct findings *f)
     if (l->memory.led_term == 0 || l->memory.led_term != l->chain_term)
         return;
     end = leadership_last_upload(l->options.env, l->data_dir);
-    if (end.term == l->chain_term && end.next_slot > f->free &&
+    if (end.term == l->chain_term && end.next_slot > f->log.free &&
         end.last_index > wal_last_index(l->wal) && end.last_index > l->local_end)
         note_known(f, end.last_index, 0, end.next_slot,
                    "this data directory has uploaded segment %" PRIu64
@@ -248,63 +180,38 @@ lock_knows_more(const struct leadership *l, const struct findings *f)
     if (lock->released_index <= f->from.last_index ||
         (m->n_checkpoints > 0 && m->newest.index >= lock->released_index))
         return false;
-    return !remembers_place(l) || l->memory.place.next_slot > f->free ||
+    return !remembers_place(l) || l->memory.place.next_slot > f->log.free ||
            l->memory.place.last_index < lock->released_index;
 }
 
-static void
-ask_lock(const struct leadership *l, struct findings *f)
-{
-    const struct lock_object *lock = objectlog_lock(l->chain);
-
-    /* After a reset the log may have fewer entries than before, but higher revisions. */
-    if (f->revision > lock->released_revision ||
-        f->tail.last_index >= lock->released_index)
-        return;
-    note_known(f, lock->released_index, lock->released_revision, f->free + 1,
-               "leader-lock says that the log reached entry %" PRIu64
-               ", revision %" PRId64 ", but it ends with entry %" PRIu64,
-               lock->released_index, lock->released_revision, f->tail.last_index);
-}
-
-/* Looks for segments that were sent only after the missing slot had been filled. */
 static t4_status
-ask_later_segments(struct leadership *l, struct findings *f, struct error *error)
+ask_survey(struct leadership *l, struct findings *f, struct error *error)
 {
-    bool released = objectlog_lock(l->chain)->released;
-    struct buffer object = {0};
-    t4_status status = T4_OK;
+    const struct log_survey *s = &f->log;
+    /* Nothing is in flight under a released lock. */
+    const struct reach *later =
+        objectlog_lock(l->chain)->released ? &s->pending : &s->proven;
+    char key[SLOT_KEY_BYTES];
 
-    for (uint32_t i = 0; i < f->n_behind && status == T4_OK; i++) {
-        char key[SLOT_KEY_BYTES];
-        struct segment s;
-
-        slot_key(key, f->behind[i]);
-        status = objectlog_fetch(l->chain, key, SEGMENT_OBJECT_MAX, &object, error);
-        if (status == T4_E_NOTFOUND && l->options.set.accept_loss) {
-            note_known(f, f->tail.last_index + 1, 0, f->behind[i],
-                       "%s is listed, but missing", key);
-            status = T4_OK;
-            continue;
-        }
-        if (status != T4_OK || segment_decode(buffer_slice(&object), &s) != T4_OK)
-            continue;
-        f->n_fences += s.fence;
-        if (!s.fence) /* we do not read the slots beyond BEHIND_MAX */
-            f->last_written = f->n_behind == BEHIND_MAX ? f->last : f->behind[i];
-        if (!s.fence && s.term > f->highest_term)
-            f->highest_term = s.term;
-        if (s.fence || s.term < f->tail.term)
-            continue; /* no evidence, or a leftover */
-        if (!released && !segment_proves_gap(&s, f->behind[i] - f->free, f->tail.term,
-                                             f->tail.last_index))
-            continue;
-        note_known(f, s.last_index, objectlog_last_revision(&s), f->behind[i],
+    if (s->by_lock.slot > 0)
+        note_known(f, s->by_lock.index, s->by_lock.revision, s->free + 1,
+                   "leader-lock says that the log reached entry %" PRIu64
+                   ", revision %" PRId64 ", but it ends with entry %" PRIu64,
+                   s->by_lock.index, s->by_lock.revision, s->tail.last_index);
+    slot_key(key, later->slot);
+    if (later->slot > 0)
+        note_known(f, later->index, later->revision, later->slot,
                    "%s exists and was written after it", key);
-    }
-    buffer_free(&object);
+    if (s->vanished == 0)
+        return T4_OK;
+    slot_key(key, s->vanished);
     /* It may be the only proof.  If it was archived meanwhile, the next listing lacks it too. */
-    return status == T4_E_NOTFOUND ? (error->status = T4_E_UNAVAILABLE) : status;
+    if (!l->options.set.accept_loss)
+        return error_set(error, T4_E_UNAVAILABLE, "%s is listed in %s, but missing", key,
+                         object_url(l->options.store));
+    note_known(f, s->tail.last_index + 1, 0, s->vanished, "%s is listed, but missing",
+               key);
+    return T4_OK;
 }
 
 /* --- the check ------------------------------------------------------------------------------------------ */
@@ -313,17 +220,42 @@ ask_later_segments(struct leadership *l, struct findings *f, struct error *error
 static bool
 contradicts_place(const struct leadership *l, const struct findings *f)
 {
-    uint64_t index = f->tail.last_index;
+    uint64_t index = f->log.tail.last_index;
     struct entry_state own;
 
-    if (!remembers_place(l) || l->memory.place.next_slot <= f->free)
+    if (!remembers_place(l) || l->memory.place.next_slot <= f->log.free)
         return false;
     /* In one chain, a later slot would hold later entries. */
     if (index > l->memory.place.last_index)
         return true;
-    return f->time_ms != 0 && wal_has(l->wal, index) &&
+    return f->log.time_ms != 0 && wal_has(l->wal, index) &&
            join_own_state(l, index, &own, &(struct error){0}) == T4_OK &&
-           (own.time_ms != f->time_ms || own.revision != f->revision);
+           (own.time_ms != f->log.time_ms || own.revision != f->log.tail.revision);
+}
+
+/* "wal/...5", "wal/...5, wal/...7 and 3 more" */
+static void
+name_missing(struct findings *f)
+{
+    uint64_t next = f->log.free, more = f->known.slot - f->log.free;
+    const struct chain_slot *slot, *filled = (const void *)f->log.slots.data;
+    const size_t n = f->log.slots.len / sizeof *slot;
+    char key[SLOT_KEY_BYTES];
+    size_t len = 0, i = 0;
+
+    /* The slots of a re-seed lie too far ahead to count them one by one. */
+    EACH (slot, f->log.slots)
+        more -= slot->number > f->log.free && slot->number < f->known.slot;
+    for (unsigned named = 0; named < 3 && more > 0; named++, more--) {
+        for (; i < n && filled[i].number <= next; i++)
+            next += filled[i].number == next;
+        slot_key(key, next++);
+        len += (size_t)snprintf(f->missing + len, sizeof f->missing - len, "%s%s",
+                                named > 0 ? ", " : "", key);
+    }
+    if (more > 0)
+        snprintf(f->missing + len, sizeof f->missing - len, " and %" PRIu64 " more",
+                 more);
 }
 
 static t4_status
@@ -331,19 +263,22 @@ look_once(struct leadership *l, struct findings *f, struct error *error)
 {
     t4_status status;
 
-    *f = (struct findings){.from = f->from};
-    status = list_slots(l, f, error);
+    *f = (struct findings){.from = f->from, .log.slots = f->log.slots};
+    status = survey_list(l->chain, f->from.next_slot, &f->log, error);
     if (status != T4_OK)
         return status;
     ask_places(l, f);
     ask_own_slots(l, f);
-    if (f->lost_to == 0 && f->n_behind == 0 && !lock_knows_more(l, f))
+    if (f->known.slot == 0 && last_behind(f) == 0 && !lock_knows_more(l, f))
         return T4_OK;
     status = read_log(l, f, error);
-    if (status != T4_OK)
-        return status;
-    ask_lock(l, f);
-    return f->n_behind > 0 ? ask_later_segments(l, f, error) : T4_OK;
+    if (status == T4_OK)
+        status = survey_beyond(l->chain, f->log.free, &f->log, error);
+    if (status == T4_OK)
+        status = ask_survey(l, f, error);
+    if (f->known.slot > 0)
+        name_missing(f);
+    return status;
 }
 
 /* Examines the slots from f->from on, and repeats until a gap is certain. */
@@ -358,52 +293,23 @@ look(struct leadership *l, struct findings *f, struct error *error)
             join_forget_place(l);
             status = look_once(l, f, error);
         }
-        if (status == T4_OK && f->lost_to > 0)
-            status = is_there(l, f->free, &there, error);
-        if (status == T4_OK && f->lost_to > 0 && !there)
+        if (status == T4_OK && f->known.slot > 0)
+            status = is_there(l, f->log.free, &there, error);
+        if (status == T4_OK && f->known.slot > 0 && !there)
             status = follow_floor(l, f, &moved, error);
-        if (status != T4_OK || f->lost_to == 0 || (!there && !moved))
+        if (status != T4_OK || f->known.slot == 0 || (!there && !moved))
             return status;
     }
     return error_set(error, T4_E_UNAVAILABLE,
                      "the listing of %s lacks segment %" PRIu64 ", although it exists",
-                     object_url(l->options.store), f->free);
-}
-
-/* "wal/...5", "wal/...5, wal/...7 and 3 more" */
-static void
-name_missing(const struct findings *f, char *text, size_t size)
-{
-    uint64_t slot = f->free, named = 0, more;
-    uint32_t i = 0;
-    size_t len = 0;
-    char key[SLOT_KEY_BYTES];
-
-    for (; slot < f->lost_to && named < 3; slot++) {
-        if (i < f->n_behind && f->behind[i] == slot) {
-            i++;
-            continue;
-        }
-        slot_key(key, slot);
-        len += (size_t)snprintf(text + len, size - len, "%s%s", named++ > 0 ? ", " : "",
-                                key);
-    }
-    /* The slots of a re-seed lie too far ahead to count them one by one. */
-    more = slot < f->lost_to ? f->lost_to - slot : 0;
-    for (; i < f->n_behind; i++)
-        more -= f->behind[i] < f->lost_to;
-    if (more > 0)
-        snprintf(text + len, size - len, " and %" PRIu64 " more", more);
+                     object_url(l->options.store), f->log.free);
 }
 
 static t4_status
 refuse(struct leadership *l, const struct findings *f, struct error *error)
 {
-    char missing[200];
-
-    name_missing(f, missing, sizeof missing);
     error_set(error, T4_E_CORRUPT, "the store %s has lost a part of the log: %s; %s",
-              object_url(l->options.store), missing, f->says);
+              object_url(l->options.store), f->missing, f->says);
     error_cause(error, CAUSE_LOG_LOST);
     return error_hint(error, "restore what is missing from the store's versions or from "
                              "a backup; otherwise " RECOVER_HINT);
@@ -431,21 +337,22 @@ accept_loss(struct leadership *l, const struct findings *f, struct chain_floor b
 {
     struct objectlog_loss loss = {.begins = begins,
                                   .gap_end = l->gap_end,
-                                  .last_slot = f->last,
-                                  .last_term = f->highest_term,
-                                  .index = f->known_index};
-    uint64_t entries =
-        f->known_index > f->tail.last_index ? f->known_index - f->tail.last_index : 0;
+                                  .last_slot = last_behind(f),
+                                  .last_term = f->log.later_term,
+                                  .index = f->known.index};
+    uint64_t entries = f->known.index > f->log.tail.last_index
+                           ? f->known.index - f->log.tail.last_index
+                           : 0;
 
     /* An entry has one revision at most. */
-    loss.revision = f->revision + (int64_t)entries;
-    if (loss.revision < f->known_revision)
-        loss.revision = f->known_revision;
+    loss.revision = f->log.tail.revision + (int64_t)entries;
+    if (loss.revision < f->known.revision)
+        loss.revision = f->known.revision;
     l->loss = loss;
     l->loss_accepted = true;
-    l->log_is_short = f->lost_to > 0;
+    l->log_is_short = f->known.slot > 0;
     objectlog_accept_loss(l->chain, &loss);
-    step_back(l, f->free);
+    step_back(l, f->log.free);
 }
 
 /* --- gaps that cost no write -------------------------------------------------------- */
@@ -488,83 +395,83 @@ may_upload_again(const struct leadership *l, uint64_t index)
 }
 
 static t4_status
-read_slot(struct leadership *l, uint64_t slot, struct buffer *object, struct segment *s,
-          struct error *error)
-{
-    char key[SLOT_KEY_BYTES];
-    t4_status status;
-
-    slot_key(key, slot);
-    status = objectlog_fetch(l->chain, key, SEGMENT_OBJECT_MAX, object, error);
-    return status == T4_OK && segment_decode(buffer_slice(object), s) != T4_OK
-               ? T4_E_CORRUPT
-               : status;
-}
-
-static t4_status
-put_fence(struct leadership *l, uint64_t slot, const struct segment *like,
-          struct error *error)
+replace_lost_fence(struct leadership *l, const struct log_survey *s, struct error *error)
 {
     struct buffer object = {0};
     char key[SLOT_KEY_BYTES];
     t4_status status;
 
-    slot_key(key, slot);
-    segment_encode(&object, &(struct segment){.cluster_id = like->cluster_id,
-                                              .lineage = like->lineage,
-                                              .generation = like->generation,
-                                              .term = like->term,
-                                              .writer = like->writer,
-                                              .fence = true});
+    slot_key(key, s->tail.next_slot);
+    survey_encode_fence(s, &object);
     status = objectlog_refill(l->chain, objectlog_manifest(l->chain)->term, key,
                               buffer_slice(&object), error);
     buffer_free(&object);
     return status;
 }
 
-/* Looks for a segment after the gap that connects to the chain before it, or to our log. */
+/* True if a lost fence cannot have voided a segment of this term. */
+static bool
+is_last_term(const struct leadership *l, uint64_t term)
+{
+    return term == l->chain_term || term == objectlog_manifest(l->chain)->term ||
+           lock_shows_repair_of(objectlog_lock(l->chain), l->chain_term, term) ||
+           (led_last(l) && term == l->memory.led_term);
+}
+
+/* NOTFOUND unless our log has the first entry of this slot. */
 static t4_status
-find_successor(struct leadership *l, struct findings *f, struct error *error)
+check_first_entry(struct leadership *l, uint64_t slot, struct error *error)
 {
     struct buffer object = {0};
-    uint64_t term = f->tail.term, intact = 0;
-    t4_status status = T4_E_NOTFOUND;
+    char key[SLOT_KEY_BYTES];
+    struct segment s;
+    t4_status status;
 
-    for (uint32_t i = 0; i < f->n_behind && status == T4_E_NOTFOUND; i++) {
-        struct segment s = {0};
-        t4_status read = read_slot(l, f->behind[i], &object, &s, error);
-
-        if (read != T4_OK && read != T4_E_CORRUPT)
-            status = read;
-        if (read != T4_OK || (i > 0 && f->behind[i] > f->behind[i - 1] + 1))
-            intact = 0;
-        intact += read == T4_OK;
-        if (read != T4_OK || s.term < term)
-            continue;
-        term = s.term;
-        if (s.fence)
-            continue;
-        if (f->tail.next_slot == f->free &&
-            memcmp(s.previous, f->tail.hash, HASH_BYTES) == 0) {
-            status = put_fence(l, f->free, &s, error); /* the slot had no entries */
-        } else if ((intact >= WINDOW_MAX || s.term == l->chain_term ||
-                    lock_shows_repair_of(objectlog_lock(l->chain), l->chain_term,
-                                         s.term) ||
-                    s.term == objectlog_manifest(l->chain)->term ||
-                    (led_last(l) && s.term == l->memory.led_term)) &&
-                   has_entries_to(l, s.first_index) &&
-                   join_has_first_entry(l, &s)) { /* so a lost fence did not leave it */
-            f->from = (struct chain_floor){.next_slot = f->behind[i],
-                                           .term = s.term,
-                                           .last_index = s.first_index - 1};
-            memcpy(f->from.hash, s.previous, HASH_BYTES);
-            l->memory.place = f->from;
-            l->gap_end = f->from.next_slot;
-            status = T4_OK;
-        }
-    }
+    slot_key(key, slot);
+    status = objectlog_fetch(l->chain, key, SEGMENT_OBJECT_MAX, &object, error);
+    if (status == T4_E_CORRUPT ||
+        (status == T4_OK && (segment_decode(buffer_slice(&object), &s) != T4_OK ||
+                             !join_has_first_entry(l, &s))))
+        status = T4_E_NOTFOUND;
     buffer_free(&object);
     return status;
+}
+
+/* Looks for a segment after the gap that connects to the chain before it, or to our log. */
+static t4_status
+find_successor(struct leadership *l, struct findings *f, uint64_t gap,
+               struct error *error)
+{
+    uint64_t term = f->log.tail.term, intact = 0, next = gap + 1;
+    const struct chain_slot *slot;
+
+    if (f->log.successor.number != 0)
+        return replace_lost_fence(l, &f->log, error);
+    EACH (slot, f->log.slots) {
+        const struct segment *s = &slot->head;
+        t4_status status;
+
+        /* After damage, a free slot may be the end of the log. */
+        if (slot->number <= gap || (gap < f->log.free && slot->number > f->log.free))
+            continue;
+        intact = s->term == 0 ? 0 : slot->number == next ? intact + 1 : 1;
+        next = slot->number + 1;
+        term = s->term > term ? s->term : term;
+        if (slot->state != SLOT_SEGMENT || s->term < term ||
+            (intact < WINDOW_MAX && !is_last_term(l, term)) ||
+            !has_entries_to(l, s->first_index) ||
+            (status = check_first_entry(l, slot->number, error)) == T4_E_NOTFOUND)
+            continue;
+        if (status != T4_OK)
+            return status;
+        f->from = (struct chain_floor){
+            .next_slot = slot->number, .term = term, .last_index = s->first_index - 1};
+        memcpy(f->from.hash, s->previous, HASH_BYTES);
+        l->memory.place = f->from;
+        l->gap_end = slot->number;
+        return T4_OK;
+    }
+    return T4_E_NOTFOUND;
 }
 
 /* The last leader's log has whatever the newest checkpoint has. */
@@ -586,29 +493,31 @@ note_passed_gap(struct leadership *l, const struct findings *f, uint64_t next_sl
         !l->log_is_whole || l->local_end < objectlog_manifest(l->chain)->newest.index;
     bool has_members = l->is_clustered && objectlog_lock(l->chain)->n_members > 0;
     /* A member that led alone may have crashed between its fence and its jump. */
-    uint64_t last = l->is_clustered && !has_members ? f->last_written : f->last;
+    uint64_t last =
+        l->is_clustered && !has_members ? f->log.last_segment : last_behind(f);
     /* Members compare their logs instead. */
-    bool has_all = led_last(l) && (has_members || (!log_is_short && last == f->last));
+    bool has_all =
+        led_last(l) && (has_members || (!log_is_short && last == last_behind(f)));
 
     l->gap_was_end = (last == 0 || last + 1 < next_slot) && !has_all;
 }
 
-/* Moves f->from past the slot f->free, or fills that slot.  NOTFOUND: we lack its entries. */
+/* Moves f->from past the slot f->log.free, or fills that slot.  NOTFOUND: we lack its entries. */
 static t4_status
 pass_gap(struct leadership *l, struct findings *f, struct error *error)
 {
     const struct chain_floor *covered = &objectlog_manifest(l->chain)->newest.place;
 
-    if (remembers_place(l) && l->memory.place.next_slot > f->free &&
+    if (remembers_place(l) && l->memory.place.next_slot > f->log.free &&
         has_entries_to(l, l->memory.place.last_index) &&
-        (covered->next_slot <= f->free ||
+        (covered->next_slot <= f->log.free ||
          l->memory.place.next_slot < covered->next_slot)) {
         f->from = l->memory.place;
-    } else if (covered->next_slot > f->free) {
+    } else if (covered->next_slot > f->log.free) {
         f->from = *covered;
         remember_checkpoint(l);
     } else {
-        return find_successor(l, f, error);
+        return find_successor(l, f, f->log.free, error);
     }
     note_passed_gap(l, f, f->from.next_slot);
     if (l->gap_end < f->from.next_slot)
@@ -619,10 +528,7 @@ pass_gap(struct leadership *l, struct findings *f, struct error *error)
 static void
 warn_of_loss(const char *message, const struct findings *f)
 {
-    char missing[200];
-
-    name_missing(f, missing, sizeof missing);
-    LOG_WARN(message, "missing", missing, "known_by", f->says, NULL);
+    LOG_WARN(message, "missing", f->missing, "known_by", f->says, NULL);
 }
 
 static void
@@ -637,23 +543,23 @@ warn_of_passed_gap(const struct leadership *l, const struct findings *f)
 }
 
 static t4_status
-pass_gaps(struct leadership *l, const struct findings *first, struct error *error)
+pass_gaps(struct leadership *l, struct findings *f, struct error *error)
 {
     const struct checkpoint_object *newest = &objectlog_manifest(l->chain)->newest;
-    struct findings f = *first;
+    const struct findings first = *f; /* for the warning */
     t4_status status = T4_OK;
 
-    while (status == T4_OK && f.lost_to > 0) {
-        bool may_upload = f.n_behind == f.n_fences && f.free >= newest->place.next_slot &&
-                          f.tail.next_slot == f.free &&
-                          may_upload_again(l, f.known_index);
+    while (status == T4_OK && f->known.slot > 0) {
+        bool may_upload =
+            f->log.has_only_fences && f->log.free >= newest->place.next_slot &&
+            f->log.tail.next_slot == f->log.free && may_upload_again(l, f->known.index);
 
         /* Followers remember the lost segment, so a cluster prefers to rebuild the same one. */
-        status = may_upload && !l->is_clustered ? T4_E_NOTFOUND : pass_gap(l, &f, error);
+        status = may_upload && !l->is_clustered ? T4_E_NOTFOUND : pass_gap(l, f, error);
         if (status == T4_E_NOTFOUND && may_upload) {
-            if (l->memory.place.next_slot > f.free)
+            if (l->memory.place.next_slot > f->log.free)
                 objectlog_place(l->chain, &l->memory.place);
-            accept_loss(l, &f, (struct chain_floor){0});
+            accept_loss(l, f, (struct chain_floor){0});
             l->log_is_short &= !l->is_clustered; /* members go on to compare their logs */
             /* A member notes its term only after the fence, which it may not reach. */
             if (l->is_clustered)
@@ -662,12 +568,12 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
             break;
         }
         if (status == T4_E_NOTFOUND)
-            return refuse(l, &f, error);
+            return refuse(l, f, error);
         if (status == T4_OK)
-            status = look(l, &f, error);
+            status = look(l, f, error);
     }
     if (status == T4_OK)
-        warn_of_passed_gap(l, first);
+        warn_of_passed_gap(l, &first);
     return status;
 }
 
@@ -675,12 +581,11 @@ pass_gaps(struct leadership *l, const struct findings *first, struct error *erro
 
 /* A damaged slot that we could not pass belongs to the end, even if intact segments follow it. */
 static t4_status
-survey_end(struct leadership *l, struct chain_end *e, struct error *error)
+find_damaged_end(struct leadership *l, struct chain_end *e, struct error *error)
 {
     uint64_t met_end = l->damaged.met_end;
 
-    return objectlog_survey_end(l->chain, met_end != 0 ? met_end - 1 : UINT64_MAX, e,
-                                error);
+    return survey_end(l->chain, met_end != 0 ? met_end - 1 : UINT64_MAX, e, error);
 }
 
 static void
@@ -734,8 +639,6 @@ may_have_end(const struct leadership *l, const struct chain_end *e, uint64_t kno
 {
     uint64_t end = l->is_clustered ? wal_last_index(l->wal) : l->local_end;
     struct own_tail own = {.term = e->last_term != 0 ? e->last_term : l->damaged.term};
-    /* A term has a fence and perhaps a barrier.  Any other slot has at least one entry. */
-    uint64_t fences = own.term > e->intact.term ? 2 * (own.term - e->intact.term) : 0;
 
     if (l->is_clustered ? !has_entries_to(l, known) : !may_upload_again(l, known))
         return false;
@@ -746,7 +649,7 @@ may_have_end(const struct leadership *l, const struct chain_end *e, uint64_t kno
     else if (wal_replay(l->wal, e->intact.last_index, end, count_entry, &own,
                         &(struct error){0}) != T4_OK)
         return false;
-    if (own.entries + fences < e->n_damaged)
+    if (own.entries < chain_end_entries(e, own.term))
         return false;
     if (l->is_clustered)
         return own.has_term;
@@ -846,7 +749,7 @@ check_end(struct leadership *l, struct error *error)
 
     /* A built-in store shares our disk, and a full disk must not stop a start. */
     if (status == T4_OK || status == T4_E_NOSPACE)
-        status = survey_end(l, &e, error);
+        status = find_damaged_end(l, &e, error);
     if (status != T4_OK)
         return status;
     if (e.n_damaged > 0)
@@ -873,11 +776,11 @@ check_end(struct leadership *l, struct error *error)
 static t4_status
 glance_at_end(struct leadership *l, const struct findings *f, struct error *error)
 {
-    const uint64_t ends[] = {f->free, f->last + 1};
+    const uint64_t ends[] = {f->log.free, last_behind(f) + 1};
     uint64_t covered = objectlog_manifest(l->chain)->newest.place.next_slot;
     t4_status status = T4_OK;
 
-    for (unsigned i = 0; i < (f->last > 0 ? 2u : 1u) && status == T4_OK; i++) {
+    for (unsigned i = 0; i < (last_behind(f) > 0 ? 2u : 1u) && status == T4_OK; i++) {
         enum slot_state state = SLOT_FREE;
 
         if (ends[i] > covered)
@@ -903,9 +806,9 @@ look_past_damage(struct leadership *l, struct findings *f, struct error *error)
         return status;
     l->damaged.is_suspected = false;
     /* We go on after the damage, and after a gap that no read can reach because of it. */
-    if (is_unread && f->lost_to > 0 &&
-        (objectlog_manifest(l->chain)->newest.place.next_slot > f->free ||
-         (l->damage_end > f->free && l->damage_end == l->memory.place.next_slot))) {
+    if (is_unread && f->known.slot > 0 &&
+        (objectlog_manifest(l->chain)->newest.place.next_slot > f->log.free ||
+         (l->damage_end > f->log.free && l->damage_end == l->memory.place.next_slot))) {
         status = pass_gap(l, f, error);
         if (status == T4_OK)
             warn_of_passed_gap(l, f);
@@ -923,7 +826,7 @@ loss_skip_damaged_end(struct leadership *l, struct error *error)
 
     if (!l->damaged.is_suspected || (l->local_end == 0 && !l->options.set.accept_loss))
         return T4_OK;
-    status = survey_end(l, &e, error);
+    status = find_damaged_end(l, &e, error);
     if (status == T4_OK && e.n_damaged > 0)
         objectlog_accept_loss(
             l->chain,
@@ -931,12 +834,36 @@ loss_skip_damaged_end(struct leadership *l, struct error *error)
     return status;
 }
 
+/* For --accept-loss.  Nothing below the newest checkpoint is needed. */
+static t4_status
+give_up_gap(struct leadership *l, struct findings *f, struct error *error)
+{
+    const struct manifest_object *m = objectlog_manifest(l->chain);
+    const struct findings first = *f; /* its list of slots is not used */
+    struct chain_floor begins = {0};
+
+    if (m->n_checkpoints > 0 && m->newest.place.next_slot > f->log.free) {
+        t4_status status;
+
+        f->from = m->newest.place;
+        if ((status = look(l, f, error)) != T4_OK)
+            return status;
+        begins = f->from;
+        if (f->known.slot == 0) /* otherwise the loss brings its own jump */
+            note_passed_gap(l, &first, begins.next_slot);
+    }
+    accept_loss(l, f, begins);
+    warn_of_loss(
+        "the store has lost a part of the log; continuing because of --accept-loss",
+        &first);
+    return T4_OK;
+}
+
 t4_status
 check_loss(struct leadership *l, struct error *error)
 {
     const struct manifest_object *m = objectlog_manifest(l->chain);
-    struct findings first = {0}, second;
-    struct chain_floor begins = {0};
+    struct findings f = {.from = m->floor};
     t4_status status;
 
     l->loss = (struct objectlog_loss){0}; /* forget any earlier attempt */
@@ -950,65 +877,21 @@ check_loss(struct leadership *l, struct error *error)
         l->chain_term = m->term;
     if (l->memory.place.next_slot < m->archive.next_slot) /* a command has cut the log */
         remember_checkpoint(l);
-    first.from = m->floor;
-    status = look_past_damage(l, &first, error);
-    if (status != T4_OK || l->loss_accepted || first.lost_to == 0)
-        return status;
-    if (!l->options.set.accept_loss) {
-        status = pass_gaps(l, &first, error);
-        l->loss.gap_end = l->gap_end;
-        objectlog_accept_loss(l->chain, &l->loss);
-        return status;
+    status = look_past_damage(l, &f, error);
+    if (status == T4_OK && !l->loss_accepted && f.known.slot > 0) {
+        if (l->options.set.accept_loss) {
+            status = give_up_gap(l, &f, error);
+        } else {
+            status = pass_gaps(l, &f, error);
+            l->loss.gap_end = l->gap_end;
+            objectlog_accept_loss(l->chain, &l->loss);
+        }
     }
-    second = first;
-    if (m->n_checkpoints > 0 && m->newest.place.next_slot > first.free) {
-        second.from = m->newest.place; /* nothing below it is needed */
-        status = look(l, &second, error);
-        begins = second.from;
-        if (second.lost_to == 0) /* otherwise the loss brings its own jump */
-            note_passed_gap(l, &first, begins.next_slot);
-    }
-    if (status != T4_OK)
-        return status;
-    accept_loss(l, &second, begins);
-    warn_of_loss(
-        "the store has lost a part of the log; continuing because of --accept-loss",
-        &first);
-    return T4_OK;
+    log_survey_free(&f.log);
+    return status;
 }
 
 /* --- damage ------------------------------------------------------------------------- */
-
-/* Reads the raw slots from f->from on.  True: f->free is damaged, and f->tail ends there. */
-static bool
-find_damage(struct leadership *l, struct findings *f, bool *is_out)
-{
-    struct buffer object = {0};
-    struct error error = {0};
-    struct segment s = {0};
-    bool found;
-    t4_status status;
-
-    f->tail.term = f->from.term;
-    memcpy(f->tail.hash, f->from.hash, HASH_BYTES);
-    for (f->free = f->from.next_slot;
-         (status = read_slot(l, f->free, &object, &s, &error)) == T4_OK; f->free++) {
-        if (s.term >= f->tail.term && !s.fence)
-            sha256(buffer_slice(&object), f->tail.hash);
-        f->tail.term = s.term > f->tail.term ? s.term : f->tail.term;
-    }
-    f->tail.next_slot = f->free;
-    found = status == T4_E_CORRUPT;
-    for (uint64_t slot = f->free + 1; found && f->n_behind < BEHIND_MAX; slot++) {
-        status = read_slot(l, slot, &object, &s, &error);
-        if (status != T4_OK && status != T4_E_CORRUPT)
-            break;
-        f->behind[f->n_behind++] = slot;
-    }
-    buffer_free(&object);
-    *is_out = acquire_is_passing(status);
-    return found && !*is_out;
-}
 
 /* True if the next attempt may restore this damaged slot, or give it up. */
 static bool
@@ -1018,7 +901,7 @@ leave_to_check(struct leadership *l, uint64_t slot)
     struct chain_end e;
 
     note_damage(l, slot);
-    if (survey_end(l, &e, &(struct error){0}) != T4_OK)
+    if (find_damaged_end(l, &e, &(struct error){0}) != T4_OK)
         return true;
     l->damaged.is_suspected = chain_end_is_lost(&e) && e.first <= slot;
     return (is_new && l->damaged.is_suspected) || awaits_members(l);
@@ -1029,13 +912,13 @@ leave_to_check(struct leadership *l, uint64_t slot)
  * outage of the store has kept us from finding that out.
  */
 static bool
-pass_damage(struct leadership *l, struct chain_floor from, bool *is_out)
+pass_damage(struct leadership *l, struct findings *f, bool *is_out)
 {
     const struct manifest_object *m = objectlog_manifest(l->chain);
-    struct findings f = {.from = from};
+    uint64_t slot = f->log.tail.next_slot;
     t4_status status;
 
-    if (f.from.next_slot < m->newest.place.next_slot) {
+    if (f->from.next_slot < m->newest.place.next_slot) {
         remember_checkpoint(l);
         /* A place beyond it may be the only proof of a loss. */
         if (!l->is_clustered && l->memory.place.next_slot < m->newest.place.next_slot)
@@ -1043,7 +926,7 @@ pass_damage(struct leadership *l, struct chain_floor from, bool *is_out)
         l->gap_end = m->newest.place.next_slot;
         return true;
     }
-    if (f.from.next_slot < m->floor.next_slot) { /* perhaps in an archive */
+    if (f->from.next_slot < m->floor.next_slot) { /* perhaps in an archive */
         if (!has_entries_to(l, m->floor.last_index) ||
             (l->is_clustered
                  ? m->floor.last_index > l->applied || m->generation != l->ids.generation
@@ -1053,11 +936,16 @@ pass_damage(struct leadership *l, struct chain_floor from, bool *is_out)
         l->gap_end = m->floor.next_slot;
         return true;
     }
-    if (!find_damage(l, &f, is_out))
+    if (f->log.end != END_DAMAGED_SLOT)
         return false;
-    status = find_successor(l, &f, &(struct error){0});
+    status = survey_list(l->chain, slot, &f->log, &(struct error){0});
+    if (status == T4_OK)
+        status = survey_beyond(l->chain, slot, &f->log, &(struct error){0});
+    if (status == T4_OK)
+        status = find_successor(l, f, slot, &(struct error){0});
+    log_survey_free(&f->log);
     *is_out = acquire_is_passing(status);
-    return status == T4_OK || (!*is_out && leave_to_check(l, f.free));
+    return status == T4_OK || (!*is_out && leave_to_check(l, slot));
 }
 
 /* Our place may lie in an end that a later leader has given up.  Its marks then surround it. */
@@ -1083,13 +971,10 @@ static bool
 forget_stray_place(struct leadership *l)
 {
     const struct chain_floor *checkpoint = &objectlog_manifest(l->chain)->newest.place;
-    struct findings f = {0};
 
-    if (l->options.follow_ns == 0 || objectlog_stray_slot(l->chain) == 0 ||
-        l->memory.place.next_slot <= checkpoint->next_slot)
-        return false;
-    objectlog_begin_at(l->chain, checkpoint);
-    if (objectlog_read(l->chain, note_revision, &f, &f.tail, &(struct error){0}) != T4_OK)
+    if (l->options.follow_ns == 0 || l->memory.place.next_slot <= checkpoint->next_slot ||
+        survey_read(l->chain, checkpoint, nullptr, nullptr, &(struct log_survey){},
+                    &(struct error){0}) != T4_OK)
         return false;
     step_back(l, checkpoint->next_slot);
     return true;
@@ -1124,17 +1009,16 @@ loss_pass_damage(struct leadership *l, t4_status status, bool follows)
         f.from = m->archive;
     if (l->local_end == 0 || f.from.next_slot < l->damage_end)
         f.from = m->newest.place;
-    objectlog_begin_at(l->chain, &f.from);
-    read = objectlog_read(l->chain, note_revision, &f, &f.tail, &(struct error){0});
+    read = survey_read(l->chain, &f.from, nullptr, nullptr, &f.log, &(struct error){0});
     if (read != T4_E_CORRUPT) /* without an outage, the damage is elsewhere */
         return acquire_is_passing(read) || retries_slot(l, failed) ? T4_E_UNAVAILABLE
                                                                    : status;
-    if (forget_stray_place(l) ||
+    if ((f.log.end == END_STRAY_SLOT && forget_stray_place(l)) ||
         acquire_is_passing(
             own_slots_restore(l, l->chain, &restored, &(struct error){0})) ||
         restored.has_restored || forget_lost_place(l))
         return T4_E_UNAVAILABLE;
-    if (!pass_damage(l, f.from, &is_out))
+    if (!pass_damage(l, &f, &is_out))
         return follows || is_out || retries_slot(l, failed) ? T4_E_UNAVAILABLE : status;
     l->damage_end = l->gap_end;
     return T4_E_UNAVAILABLE;

@@ -32,11 +32,10 @@ note_entry(void *arg, uint64_t index, struct t4_slice bytes,
     return last_entry_advance(&r->last, index, bytes, error);
 }
 
-t4_status
-recovery_find_end(struct objectlog *chain, struct recovery *r, struct error *error)
+static void
+begin_at_checkpoint(struct objectlog *chain, struct recovery *r)
 {
     const struct manifest_object *m = objectlog_manifest(chain);
-    struct objectlog_tail tail;
 
     r->last.generation = m->generation;
     r->last.revision = 1;
@@ -48,7 +47,21 @@ recovery_find_end(struct objectlog *chain, struct recovery *r, struct error *err
         r->last.time_ms = m->newest.time_ms;
         objectlog_begin_at(chain, &m->newest.place);
     }
-    return objectlog_read(chain, note_entry, r, &tail, error);
+}
+
+t4_status
+recovery_find_end(struct objectlog *chain, struct recovery *r, struct error *error)
+{
+    begin_at_checkpoint(chain, r);
+    return objectlog_read(chain, note_entry, r, &(struct objectlog_tail){}, error);
+}
+
+t4_status
+recovery_survey(struct objectlog *chain, struct recovery *r, struct log_survey *s,
+                struct error *error)
+{
+    begin_at_checkpoint(chain, r);
+    return survey_log(chain, note_entry, r, s, error);
 }
 
 /* Claims the lock. A live leader, or an election, changes it. */
@@ -81,15 +94,27 @@ may_have_had_votes(const struct lock_object *l)
            (l->n_members == 0 && l->data_format >= DATA_FORMAT_VOTES);
 }
 
-/* Lets the chain end before any damaged slots at its end. */
+/*
+ * Lets the chain end before any damaged slots at its end.  Segments after a damaged or stray slot
+ * cannot be applied, so they are an error, unless they may be given up too.
+ */
 static t4_status
-read_to_intact_end(struct objectlog *chain, uint64_t down_to, struct chain_end *end,
-                   struct recovery *r, struct error *error)
+read_to_damage(struct objectlog *chain, bool gives_up_segments, struct chain_end *end,
+               struct recovery *r, struct error *error)
 {
-    uint64_t stray = down_to == objectlog_stray_slot(chain) ? down_to : 0;
-    t4_status status = objectlog_survey_end(chain, down_to, end, error);
+    struct log_survey s = {};
+    t4_status status = recovery_survey(chain, r, &s, error);
+    uint64_t slot = s.tail.next_slot, stray = s.end == END_STRAY_SLOT ? slot : 0;
 
-    /* A server of another history wrote it after the store was set back. */
+    log_survey_free(&s);
+    *end = s.rest;
+    r->meets_lost_archive =
+        status == T4_OK && s.end == END_LOST_ARCHIVE && !s.has_archived_slots;
+    if (status == T4_OK && log_is_broken(&s) &&
+        (s.end != END_DAMAGED_SLOT || slot < end->first))
+        status = gives_up_segments && (s.end == END_DAMAGED_SLOT || stray != 0)
+                     ? survey_end(chain, slot, end, error)
+                     : error->status;
     if (stray != 0) {
         end->first = stray < end->first ? stray : end->first;
         end->n_damaged++;
@@ -99,26 +124,14 @@ read_to_intact_end(struct objectlog *chain, uint64_t down_to, struct chain_end *
                                                               .has_damaged_end = true,
                                                               .damaged_from = end->first,
                                                               .stray_slot = stray});
-    return status == T4_OK ? recovery_find_end(chain, r, error) : status;
-}
-
-/* The segments after a damaged one cannot be applied, so they belong to the lost end. */
-static t4_status
-read_to_first_damage(struct objectlog *chain, struct chain_end *end, struct recovery *r,
-                     struct error *error)
-{
-    t4_status status = read_to_intact_end(chain, UINT64_MAX, end, r, error);
-
-    return status == T4_E_CORRUPT && objectlog_failed_slot(chain) != 0
-               ? read_to_intact_end(chain, objectlog_failed_slot(chain), end, r, error)
-               : status;
+    return status;
 }
 
 t4_status
 recovery_give_up_damage(struct objectlog *chain, struct recovery *r, struct error *error)
 {
     struct chain_end end = {0};
-    t4_status status = read_to_first_damage(chain, &end, r, error);
+    t4_status status = read_to_damage(chain, true, &end, r, error);
     char revision[24];
 
     snprintf(revision, sizeof revision, "%" PRId64, r->last.revision);
@@ -135,8 +148,7 @@ has_hole(const struct chain_end *end, const struct recovery *r)
 {
     return end->known_index > r->last.index ||
            r->lock.released_revision > r->last.revision ||
-           (r->lock.released_revision == r->last.revision &&
-            r->lock.released_index > r->last.index);
+           lock_shows_more(&r->lock, r->last.index, r->last.revision);
 }
 
 static t4_status
@@ -249,7 +261,6 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
 {
     struct chain_end end = {0};
     enum objectlog_found found;
-    bool has_slots = false;
     struct objectlog *chain;
     t4_status status = open_chain(o->env, o->store, o->timeout_ns, &chain, &found, error);
 
@@ -264,15 +275,9 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
             error, "check the bucket and the prefix; if they are right, " RECOVER_HINT);
     } else if (out->is_needed || o->gives_up_lost_end) {
         /* With --alone, the survivors decide what becomes of the lost end. */
-        status = o->is_alone || (o->gives_up_lost_end && o->accept_loss)
-                     ? read_to_first_damage(chain, &end, out, error)
-                     : read_to_intact_end(chain, UINT64_MAX, &end, out, error);
-        out->meets_lost_archive =
-            status == T4_E_CORRUPT && objectlog_failed_slot(chain) == 0 &&
-            out->last.index < objectlog_manifest(chain)->floor.last_index &&
-            objectlog_find_archived_slots(chain, &has_slots, &(struct error){}) ==
-                T4_OK &&
-            !has_slots;
+        status =
+            read_to_damage(chain, o->is_alone || (o->gives_up_lost_end && o->accept_loss),
+                           &end, out, error);
         /* The segments that a leader has on their way look like a hole too. */
         out->is_needed |= end.n_damaged > 0 ||
                           (o->accept_loss && (o->above > 0 || has_hole(&end, out)));

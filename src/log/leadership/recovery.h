@@ -48,9 +48,14 @@ struct recovery {
 /* True if recovery_run() has taken this lock, and has not released it. */
 bool recovery_is_unfinished(const struct lock_object *lock);
 
+struct log_survey;
+
 /* Reads the chain, and describes its newest entry in *r, which starts as zeros. */
 t4_status recovery_find_end(struct objectlog *chain, struct recovery *r,
                             struct error *error);
+/* The same with survey_log(), so a broken log is not an error. */
+t4_status recovery_survey(struct objectlog *chain, struct recovery *r,
+                          struct log_survey *s, struct error *error);
 /* The same up to a damaged slot.  The handle's next fence gives up the rest of the log. */
 [[nodiscard]] t4_status recovery_give_up_damage(struct objectlog *chain,
                                                 struct recovery *r, struct error *error);

@@ -410,10 +410,7 @@ make(struct objectlog *c, const struct chain_floor *floor,
                           .begin = *floor,
                           .slot = a->slot,
                           .capacity = a->capacity};
-    m->t = (struct objectlog_tail){.next_slot = floor->next_slot,
-                                   .last_index = floor->last_index,
-                                   .term = floor->term};
-    memcpy(m->t.hash, floor->hash, HASH_BYTES);
+    m->t = tail_at(floor);
     m->slots = 0;
     m->newest = newest->next_slot;
     m->ahead_to = 0;

@@ -10,6 +10,7 @@
 #include "base/usage/usage.h"
 #include "base/usage/workers.h"
 #include "format/entry.h"
+#include "log/objectlog/damage.h"
 #include "log/objectlog/objectlog_int.h"
 
 #define READ_AHEAD 16u /* slots */
@@ -104,7 +105,7 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
         return T4_OK;
     }
     if (memcmp(s->previous, t->hash, HASH_BYTES) != 0) {
-        slot_key_parse(slice_str(key), &c->stray_slot);
+        c->broken = END_STRAY_SLOT;
         return objectlog_broken(key, error, "it does not continue the segment before it");
     }
     if (!segment_follows(s, t->last_index))
@@ -231,6 +232,7 @@ read_slots(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
     uint64_t end = objectlog_slot_limit(c);
 
     for (unsigned met = 0;; t->next_slot++, met++) {
+        const struct objectlog_tail before = *t;
         char key[SLOT_KEY_BYTES];
         t4_status status;
 
@@ -257,8 +259,14 @@ read_slots(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
         if (status == T4_OK)
             status =
                 objectlog_accept(c, key, buffer_slice(&c->object), fn, arg, t, error);
-        if (status == T4_E_CORRUPT)
+        if (status == T4_E_CORRUPT) {
+            *t = before;
             c->failed_slot = t->next_slot;
+            if (segment_decode(buffer_slice(&c->object), &(struct segment){}) != T4_OK)
+                c->broken = END_DAMAGED_SLOT;
+            else if (c->broken != END_STRAY_SLOT)
+                c->broken = END_INVALID_SLOT;
+        }
         if (status != T4_OK)
             return status;
     }
@@ -268,26 +276,27 @@ t4_status
 objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
                struct objectlog_tail *tail, struct error *error)
 {
-    struct objectlog_tail t = {.next_slot = c->begin.next_slot,
-                               .last_index = c->begin.last_index,
-                               .term = c->begin.term};
+    struct objectlog_tail t = tail_at(&c->begin);
     const struct checkpoint_name *restore;
     bool at_tail = false;
     t4_status status = T4_OK;
 
     ONE_THREAD(&c->caller);
-    c->stray_slot = 0;
+    c->broken = END_TRUE;
     c->failed_slot = 0;
-    memcpy(t.hash, c->begin.hash, HASH_BYTES);
     /* The floor may move above us while we read: then continue in the archives. */
     while (status == T4_OK && !at_tail) {
         if (t.next_slot < c->manifest.floor.next_slot)
             status = objectlog_read_archives(c, fn, arg, &t, error);
+        if (status == T4_E_CORRUPT ||
+            (status == T4_E_INVALID && t.next_slot < c->manifest.archive.next_slot))
+            c->broken = END_LOST_ARCHIVE;
         if (status == T4_OK)
             status = read_slots(c, fn, arg, &t, &at_tail, error);
     }
     buffer_free(&c->object); /* they are as large as the largest segment */
     buffer_free(&c->raw);
+    *tail = t;
     if (status != T4_OK)
         return status;
     restore = manifest_restore_after(&c->manifest, t.last_index);
@@ -295,8 +304,10 @@ objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
         t.last_index++; /* nothing was written since the restore */
     /* The manifest was old when we began, and fences have replaced the last segments since. */
     if (c->begin.next_slot < c->manifest.archive.next_slot &&
-        t.last_index < c->manifest.archive.last_index)
+        t.last_index < c->manifest.archive.last_index) {
+        c->broken = END_LOST_ARCHIVE;
         return objectlog_expired(c, error);
+    }
     *tail = t;
     object_ahead_end(c->options.store);
     c->ahead_to = 0;
@@ -312,6 +323,12 @@ bool
 objectlog_term_was_used(const struct objectlog *c)
 {
     return c->term_was_used;
+}
+
+uint64_t
+objectlog_failed_slot(const struct objectlog *c)
+{
+    return c->failed_slot;
 }
 
 void

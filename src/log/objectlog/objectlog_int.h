@@ -7,7 +7,8 @@
  * log.c     reads the chain
  * append.c  appends to it, several segments in flight
  * archive.c reads and makes archives
- * damage.c  finds and replaces damaged slots
+ * survey.c  says where the chain ends, and why
+ * damage.c  replaces damaged slots
  *
  * Locks: objectlog.lock is a leaf.  note_lock is held while the callback `degraded` runs,
  * and no other lock of this folder is taken under it.
@@ -25,6 +26,7 @@
 #include "log/objectlog/newest.h"
 #include "log/objectlog/objectlog.h"
 #include "log/objectlog/own_segments.h"
+#include "log/objectlog/survey.h"
 
 /* The tag of an object that is changed by compare-and-swap, as received. */
 struct tag {
@@ -84,7 +86,9 @@ struct objectlog {
     uint64_t term;      /* our own; 0: not taken over */
     uint64_t fence_slot;
     bool term_was_used;
-    uint64_t stray_slot, failed_slot;
+    enum log_end
+        broken; /* why the last read has failed; END_TRUE: not because of the log */
+    uint64_t failed_slot;
     uint64_t ahead_to; /* slots below this are already being fetched */
     /* No object of a lower term can reach this slot or a later one. */
     uint64_t settled;
@@ -187,6 +191,7 @@ t4_status objectlog_broken(const char *key, struct error *error, const char *wha
 t4_status objectlog_led_by(const char *key, uint64_t term, struct error *error);
 /* damage.c.  The put id is marked if this take-over gives up a damaged end. */
 void objectlog_new_fence_id(struct objectlog *c, uint8_t id[PUT_ID_BYTES]);
+bool fence_is_marked(const struct segment *fence);
 /* After the take-over's fence: swaps the damaged slots of c->loss for fences like it. */
 t4_status objectlog_give_up_end(struct objectlog *c, struct segment *fence,
                                 struct error *error);
@@ -195,6 +200,15 @@ void objectlog_note_slot(struct objectlog *c, uint64_t slot, const struct segmen
                          struct t4_slice object);
 /* append.c: ends the threads, and waits for their requests in progress. */
 void objectlog_end_flights(struct objectlog *c);
+
+static inline struct objectlog_tail
+tail_at(const struct chain_floor *place)
+{
+    struct objectlog_tail t = {place->next_slot, place->last_index, .term = place->term};
+
+    memcpy(t.hash, place->hash, HASH_BYTES);
+    return t;
+}
 
 /* Reads of the chain use no slot from this one on. */
 static inline uint64_t

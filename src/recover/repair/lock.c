@@ -36,28 +36,18 @@ read_lock(struct repair *r, struct error *error)
     return status;
 }
 
-/* A term enters the lock first, so a lock that is read after the manifest cannot be behind. */
 t4_status
 repair_read_roots(struct repair *r, struct error *error)
 {
-    t4_status status =
-        repair_read(r, CLUSTER_KEY, OBJECT_TEXT_MAX, &r->cluster_at, error);
+    struct roots found;
+    t4_status status = survey_roots(r->log, &found, error);
 
-    if (status == T4_OK)
-        status = repair_judge(r, &r->cluster_at,
-                              cluster_decode(buffer_slice(&r->text), &r->ids), error);
-    if (status == T4_OK)
-        status = repair_read(r, MANIFEST_KEY, OBJECT_TEXT_MAX, &r->manifest_at, error);
-    if (status == T4_OK)
-        status =
-            repair_judge(r, &r->manifest_at,
-                         manifest_decode(buffer_slice(&r->text), &r->manifest), error);
-    if (status == T4_OK)
-        status = read_lock(r, error);
-    if (r->cluster_at.state != STORED_INTACT)
-        r->ids = (struct cluster_object){0};
-    if (r->manifest_at.state != STORED_INTACT)
-        memset(&r->manifest, 0, sizeof r->manifest);
+    r->cluster_at = found.cluster;
+    r->manifest_at = found.manifest;
+    r->lock_at = found.lock;
+    r->ids = found.ids;
+    r->manifest = *objectlog_manifest(r->log);
+    r->lock = *objectlog_lock(r->log);
     if (status != T4_OK ||
         ((r->manifest_at.state != STORED_INTACT ||
           repair_is_ours(r, r->manifest.cluster_id, r->manifest.lineage)) &&
@@ -447,7 +437,7 @@ static bool
 has_lost_end(const struct survey *s, const struct lock_object *l)
 {
     return s->known_index > s->end.last_index ||
-           (l->released_index > s->end.last_index && l->released_revision >= s->revision);
+           lock_shows_more(l, s->end.last_index, s->revision);
 }
 
 /* A new manifest begins after the log's last gap. */

@@ -6,7 +6,6 @@
 #include <stdarg.h>
 
 #include "format/jump.h"
-#include "format/text.h"
 #include "recover/repair/repair_int.h"
 
 struct repair *
@@ -66,29 +65,13 @@ t4_status
 repair_read(struct repair *r, const char *key, size_t limit, struct stored *out,
             struct error *error)
 {
-    t4_status status;
-
-    out->key = key;
-    status = objectlog_fetch_version(r->log, key, limit, &r->text, &out->info, error);
-    out->state = status == T4_OK          ? STORED_INTACT
-                 : status == T4_E_CORRUPT ? STORED_DAMAGED
-                                          : STORED_MISSING;
-    if (status != T4_OK)
-        buffer_clear(&r->text);
-    return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
+    return stored_read(r->log, key, limit, &r->text, out, error);
 }
 
 t4_status
 repair_judge(struct repair *r, struct stored *s, t4_status decoded, struct error *error)
 {
-    if (decoded == T4_OK || s->state != STORED_INTACT)
-        return T4_OK;
-    s->state = STORED_DAMAGED;
-    /* The damage may have hit the number of the format. */
-    if (decoded != T4_E_UNSUPPORTED || text_has_wrong_checksum(buffer_slice(&r->text)))
-        return T4_OK;
-    error_set(error, decoded, "%s was written by a newer version of t4", s->key);
-    return error_hint(error, "repair the store with that version");
+    return stored_judge(s, buffer_slice(&r->text), decoded, error);
 }
 
 t4_status

@@ -15,8 +15,8 @@
 #include "base/memory.h"
 #include "fleet/catalog/stored.h"
 #include "format/servers.h"
-#include "log/objectlog/objectlog.h"
 #include "log/objectlog/site.h"
+#include "log/objectlog/survey.h"
 #include "recover/repair/repair.h"
 
 struct lock_seen {
@@ -34,15 +34,6 @@ struct repair_run {
     struct site_object
         site;           /* it gives the role of databases that have lost their lock */
     bool only_releases; /* that wait is over */
-};
-
-enum stored_state { STORED_MISSING, STORED_DAMAGED, STORED_INTACT };
-
-/* An object as we read it, so that we replace only that version. */
-struct stored {
-    const char *key;
-    enum stored_state state;
-    struct t4_object_info info; /* without a tag if the store gives none */
 };
 
 /* One database: main, a branch, a catalog or a tenant. */

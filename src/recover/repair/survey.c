@@ -3,6 +3,7 @@
  *
  * Unlike a server's reader, it goes on after a gap, as long as a checkpoint or an archive
  * lies beyond it.  A listing only says where to go on: a GET decides about each gap (I8).
+ * log/objectlog/survey.h tells what follows a gap.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -14,7 +15,7 @@
 #include "format/entry.h"
 #include "recover/repair/repair_int.h"
 
-#define PEEK_SLOTS 64u /* how far we look for the segment after a lost fence */
+#define UNLISTED_SLOTS 64u /* how far we follow a leader beyond the listing */
 
 struct span {
     uint64_t first, last;
@@ -23,8 +24,9 @@ struct span {
 struct reading {
     struct repair *r;
     struct survey *s;
-    struct buffer slots, archives; /* struct span, as listed; adjacent slots are merged */
-    size_t next_archive;           /* an offset in `archives` */
+    struct log_survey log;
+    struct buffer archives; /* struct span, as listed */
+    size_t next_archive;    /* an offset in `archives` */
     struct buffer raw;
     uint64_t horizon;  /* the chain is known to have reached this slot */
     uint64_t settled;  /* the checkpoints before this slot have met their next segment */
@@ -183,12 +185,6 @@ note_entries(struct reading *g, const struct segment *o)
     }
 }
 
-static bool
-continues(const struct reading *g, const struct segment *o)
-{
-    return memcmp(o->previous, g->s->end.hash, HASH_BYTES) == 0;
-}
-
 /* Returns false if the object cannot be in the current slot. */
 static bool
 take(struct reading *g, const struct segment *o, struct t4_slice bytes)
@@ -198,7 +194,8 @@ take(struct reading *g, const struct segment *o, struct t4_slice bytes)
     bool counts = o->term >= s->end.term;
 
     note_header(s, o);
-    if (counts && !o->fence && g->is_joined && !continues(g, o))
+    if (counts && !o->fence && g->is_joined &&
+        memcmp(o->previous, s->end.hash, HASH_BYTES) != 0)
         return false;
     if (counts)
         test_checkpoints(g, o);
@@ -216,49 +213,6 @@ take(struct reading *g, const struct segment *o, struct t4_slice bytes)
     g->is_joined = g->has_segments = true;
     g->settled = s->end.next_slot;
     return true;
-}
-
-/* `o` points into r->text. */
-struct slot {
-    char key[SLOT_KEY_BYTES];
-    struct stored at;
-    struct segment o;
-};
-
-static t4_status
-read_slot(struct repair *r, uint64_t number, struct slot *out, struct error *error)
-{
-    t4_status status;
-
-    slot_key(out->key, number);
-    status = repair_read(r, out->key, SEGMENT_OBJECT_MAX, &out->at, error);
-    if (status == T4_OK)
-        status = repair_judge(r, &out->at,
-                              segment_decode(buffer_slice(&r->text), &out->o), error);
-    if (out->at.state == STORED_INTACT &&
-        !repair_is_ours(r, out->o.cluster_id, out->o.lineage))
-        out->at.state = STORED_DAMAGED;
-    return status;
-}
-
-/* The slot held no entries, but readers must pass it, and no late request may fill it (I6). */
-static t4_status
-put_fence(struct reading *g, const struct stored *at, uint64_t term, uint64_t writer,
-          struct error *error)
-{
-    struct buffer bytes = {0};
-    t4_status status;
-
-    segment_encode(&bytes, &(struct segment){.cluster_id = g->r->ids.cluster_id,
-                                             .lineage = g->r->ids.lineage,
-                                             .generation = g->s->generation,
-                                             .term = term,
-                                             .writer = writer,
-                                             .fence = true});
-    status = repair_write(g->r, at, buffer_slice(&bytes),
-                          "replaced by a fence, because it held no entries", error);
-    buffer_free(&bytes);
-    return status;
 }
 
 /* --- archives ----------------------------------------------------------------------- */
@@ -307,12 +261,12 @@ take_archive(struct reading *g, const struct archive *a, struct t4_slice bytes,
 static bool
 has_slots_from(const struct reading *g, uint64_t slot)
 {
-    const struct span *p;
+    const struct chain_slot *listed;
+    uint64_t next = slot;
 
-    EACH (p, g->slots)
-        if (p->first <= slot && slot <= p->last)
-            return p->last + 1 >= g->horizon;
-    return false;
+    EACH (listed, g->log.slots)
+        next += listed->number == next;
+    return next > slot && next >= g->horizon;
 }
 
 static t4_status
@@ -365,106 +319,101 @@ read_archives(struct reading *g, struct error *error)
 
 /* --- gaps --------------------------------------------------------------------------- */
 
-/* The first slot above this one that a span holds, or UINT64_MAX. */
-static uint64_t
-first_above(const struct buffer *spans, uint64_t slot)
+static t4_status
+look_beyond(struct reading *g, struct error *error)
 {
-    const struct span *p;
+    const struct chain_floor *end = &g->s->end;
 
-    EACH (p, *spans)
-        if (p->last > slot)
-            return p->first > slot ? p->first : slot + 1;
-    return UINT64_MAX;
+    g->log.tail =
+        (struct objectlog_tail){end->next_slot, end->last_index, .term = end->term};
+    memcpy(g->log.tail.hash, end->hash, HASH_BYTES);
+    return survey_beyond(g->r->log, end->next_slot, &g->log, error);
 }
 
-/* If the next segment has the hash of the last one, then no entry lay between them. */
+/* The slot held no entries, but readers must pass it, and no late request may fill it (I6). */
 static t4_status
 pass_lost_fence(struct reading *g, const struct stored *at, bool *is_passed,
                 struct error *error)
 {
-    struct survey *s = g->s;
-    struct segment first = {0};
-    struct slot next;
+    const struct segment *next = &g->log.successor.head;
+    t4_status status = look_beyond(g, error);
+    struct buffer fence = {0};
 
-    for (uint64_t n = first_above(&g->slots, s->end.next_slot);
-         g->is_joined && n - s->end.next_slot <= PEEK_SLOTS;
-         n = first_above(&g->slots, n)) {
-        t4_status status = read_slot(g->r, n, &next, error);
-
-        if (status != T4_OK)
-            return status;
-        if (next.at.state != STORED_INTACT || next.o.term < s->end.term)
-            continue;
-        if (first.term == 0)
-            first = next.o;
-        if (next.o.fence)
-            continue;
-        if (!continues(g, &next.o))
-            break;
-        *is_passed = true;
-        s->end.next_slot++;
-        return put_fence(g, at, first.term, first.writer, error);
-    }
-    return T4_OK;
+    if (status != T4_OK || g->log.successor.number == 0 ||
+        !repair_is_ours(g->r, next->cluster_id, next->lineage))
+        return status;
+    *is_passed = true;
+    g->s->end.next_slot++;
+    survey_encode_fence(&g->log, &fence);
+    status = repair_write(g->r, at, buffer_slice(&fence),
+                          "replaced by a fence, because it held no entries", error);
+    buffer_free(&fence);
+    return status;
 }
 
+/* Goes on at the next slot that is listed or archived. */
 static void
 pass_gap(struct reading *g)
 {
     struct survey *s = g->s;
-    uint64_t slot = first_above(&g->slots, s->end.next_slot),
-             archived = first_above(&g->archives, s->end.next_slot);
+    uint64_t gap = s->end.next_slot, next = g->horizon;
+    const struct chain_slot *listed;
+    const struct span *archive;
 
-    slot = archived < slot ? archived : slot;
-    s->kept_from = g->settled = s->end.next_slot = g->horizon < slot ? g->horizon : slot;
+    EACH (listed, g->log.slots)
+        if (listed->number > gap && listed->number < next)
+            next = listed->number;
+    EACH (archive, g->archives)
+        if (archive->last > gap && archive->first < next)
+            next = archive->first > gap ? archive->first : gap + 1;
+    s->kept_from = g->settled = s->end.next_slot = next;
     s->has_start = g->is_joined = g->has_segments = false;
 }
 
-/* A killed leader leaves segments after a free slot too, but only those that were in flight. */
+/* Our term must be above all of theirs, so we read every later slot. */
 static t4_status
-look_beyond_end(struct reading *g, struct error *error)
+note_later_slots(struct reading *g, struct error *error)
 {
     struct survey *s = g->s;
-    struct slot next;
+    struct chain_slot *slot;
+    t4_status status;
 
-    for (uint64_t n = first_above(&g->slots, s->end.next_slot); n != UINT64_MAX;
-         n = first_above(&g->slots, n)) {
-        t4_status status = read_slot(g->r, n, &next, error);
+    EACH (slot, g->log.slots) {
+        const struct segment *o = &slot->head;
 
-        if (status != T4_OK)
-            return status;
-        s->last_slot = n;
-        if (next.at.state != STORED_INTACT || next.o.term < s->end.term)
+        if (slot->number <= s->end.next_slot)
             continue;
-        note_header(s, &next.o);
-        if (next.o.fence && next.o.term > s->end.term && n > g->r->manifest.barrier)
+        if ((status = survey_slot(g->r->log, slot, error)) != T4_OK)
+            return status;
+        if (slot->state == SLOT_NEWER)
+            return error_set(error, T4_E_UNSUPPORTED,
+                             "segment %" PRIu64 " was written by a newer version of t4",
+                             slot->number);
+        s->last_slot = slot->number;
+        if (slot->state < SLOT_FENCE || !repair_is_ours(g->r, o->cluster_id, o->lineage))
+            *slot = (struct chain_slot){slot->number, .state = SLOT_DAMAGED};
+        else if (o->term >= s->end.term)
+            note_header(s, o);
+        /* Only a barrier is put after a free slot. */
+        if (o->fence && o->term > s->end.term && slot->number > g->r->manifest.barrier)
             raise_to(&s->known_index, s->end.last_index + 1);
-        if (segment_proves_gap(&next.o, n - s->end.next_slot, s->end.term,
-                               s->end.last_index))
-            raise_to(&s->known_index, next.o.last_index);
     }
-    return T4_OK;
+    status = look_beyond(g, error);
+    raise_to(&s->known_index, g->log.proven.index);
+    return status;
 }
 
 /* --- the walk ----------------------------------------------------------------------- */
 
 static t4_status
-list_chain(void *arg, struct t4_slice key, const struct t4_object_info *info)
+list_archive(void *reading, struct t4_slice key, const struct t4_object_info *)
 {
-    struct reading *g = arg;
-    struct span p, *slots = (void *)g->slots.data;
-    size_t n = g->slots.len / sizeof p;
+    struct reading *g = reading;
+    struct span p;
 
-    (void)info;
     if (archive_key_parse(key, &p.first, &p.last)) {
         buffer_append(&g->archives, &p, sizeof p);
         raise_to(&g->horizon, p.last + 1);
-    } else if (slot_key_parse(key, &p.first)) {
-        p.last = p.first;
-        if (n > 0 && slots[n - 1].last + 1 == p.first)
-            slots[n - 1].last++;
-        else
-            buffer_append(&g->slots, &p, sizeof p);
     }
     return T4_OK;
 }
@@ -492,34 +441,44 @@ settle_end(struct reading *g)
 static t4_status
 walk(struct reading *g, struct error *error)
 {
+    struct repair *r = g->r;
     struct survey *s = g->s;
-    struct slot slot;
+    char key[SLOT_KEY_BYTES];
+    struct stored at;
 
     for (;;) {
         bool is_passed = false;
+        struct segment o;
         t4_status status = read_archives(g, error);
 
+        slot_key(key, s->end.next_slot);
         if (status == T4_OK)
-            status = read_slot(g->r, s->end.next_slot, &slot, error);
+            status = repair_read(r, key, SEGMENT_OBJECT_MAX, &at, error);
+        if (status == T4_OK)
+            status =
+                repair_judge(r, &at, segment_decode(buffer_slice(&r->text), &o), error);
         if (status != T4_OK)
             return status;
-        if (slot.at.state == STORED_INTACT)
-            is_passed = take(g, &slot.o, buffer_slice(&g->r->text));
-        else if ((status = pass_lost_fence(g, &slot.at, &is_passed, error)) != T4_OK)
+        if (at.state == STORED_INTACT && !repair_is_ours(r, o.cluster_id, o.lineage))
+            at.state = STORED_DAMAGED;
+        if (at.state == STORED_INTACT)
+            is_passed = take(g, &o, buffer_slice(&r->text));
+        else if (g->is_joined &&
+                 (status = pass_lost_fence(g, &at, &is_passed, error)) != T4_OK)
             return status;
         if (!is_passed && s->end.next_slot >= g->horizon)
             break;
         if (!is_passed)
             pass_gap(g);
         /* We would never catch up with a busy leader.  The fence finds the real end. */
-        if (s->end.next_slot > g->horizon + PEEK_SLOTS &&
-            first_above(&g->slots, s->end.next_slot - PEEK_SLOTS) == UINT64_MAX)
+        if (s->end.next_slot > g->horizon + UNLISTED_SLOTS &&
+            s->end.next_slot > g->log.last + UNLISTED_SLOTS)
             return T4_OK;
     }
     settle_end(g);
-    if (slot.at.state != STORED_MISSING)
+    if (at.state != STORED_MISSING)
         s->known_index = s->end.last_index + 1;
-    return look_beyond_end(g, error);
+    return note_later_slots(g, error);
 }
 
 t4_status
@@ -537,19 +496,18 @@ survey_make(struct repair *r, uint64_t slot, struct survey *s, struct error *err
                          .generation = 1,
                          .data_format = DATA_FORMAT_OLDEST};
     status = survey_checkpoints(r, &s->checkpoints, error);
-    g.horizon = r->manifest.floor.next_slot;
-    raise_to(&g.horizon, r->manifest.newest.place.next_slot);
+    g.horizon = first_needed_slot(&r->manifest);
     EACH (c, s->checkpoints) {
         raise_to(&g.horizon, c->object.place.next_slot);
         raise_to(&s->term, c->name.term);
     }
     if (status == T4_OK)
-        status = objectlog_walk(r->log, "wal/", "", list_chain, &g, error);
+        status = survey_list(r->log, slot, &g.log, error);
     if (status == T4_OK)
-        status = objectlog_walk(r->log, "log/", "", list_chain, &g, error);
+        status = objectlog_walk(r->log, "log/", "", list_archive, &g, error);
     if (status == T4_OK)
         status = walk(&g, error);
-    buffer_free(&g.slots);
+    log_survey_free(&g.log);
     buffer_free(&g.archives);
     buffer_free(&g.raw);
     return status;

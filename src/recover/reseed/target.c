@@ -12,7 +12,7 @@
 #include "format/servers.h"
 #include "format/site.h"
 #include "log/leadership/recovery.h"
-#include "log/objectlog/damage.h"
+#include "log/objectlog/survey.h"
 #include "recover/reseed/donor_int.h"
 
 #define EPOCH_DIGITS 10
@@ -31,36 +31,38 @@ check_ids(const struct subject *s, uint64_t cluster_id, uint64_t lineage,
 }
 
 static bool
-is_current(const struct subject *s, struct t4_slice lock_text,
-           struct t4_slice manifest_text)
+is_current(const struct subject *s, const struct lock_object *lock,
+           const struct manifest_object *manifest)
 {
-    struct manifest_object manifest;
-    struct lock_object lock;
-    enum store_role role;
+    enum store_role role =
+        store_role_of(&(struct role_facts){.wanted = IDS_OF(&s->identity), .lock = lock});
 
-    if (lock_decode(lock_text, &lock) != T4_OK)
-        return false;
-    role = store_role_of(
-        &(struct role_facts){.wanted = IDS_OF(&s->identity), .lock = &lock});
     return role != STORE_IS_FOREIGN && role != STORE_IS_MOVED &&
-           manifest_decode(manifest_text, &manifest) == T4_OK &&
-           lock.counter >= s->identity.memory.lock_counter &&
-           manifest.counter >= s->identity.memory.manifest_counter;
+           lock->counter >= s->identity.memory.lock_counter &&
+           manifest->counter >= s->identity.memory.manifest_counter;
+}
+
+static bool
+glance_at(struct object_store *store, const char *key, struct buffer *text)
+{
+    buffer_clear(text);
+    return object_get(store, slice_str(key), 0, T4_TO_THE_END, OBJECT_TEXT_MAX, GLANCE,
+                      text, NULL, NULL) == T4_OK;
 }
 
 bool
 target_is_usable(const struct subject *s, struct object_store *store)
 {
-    struct buffer lock = {0}, manifest = {0};
-    bool is_usable =
-        object_get(store, slice_str(LOCK_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX, GLANCE,
-                   &lock, NULL, NULL) == T4_OK &&
-        object_get(store, slice_str(MANIFEST_KEY), 0, T4_TO_THE_END, OBJECT_TEXT_MAX,
-                   GLANCE, &manifest, NULL, NULL) == T4_OK &&
-        is_current(s, buffer_slice(&lock), buffer_slice(&manifest));
+    struct manifest_object manifest;
+    struct lock_object lock;
+    struct buffer text = {0};
+    bool is_usable = glance_at(store, LOCK_KEY, &text) &&
+                     lock_decode(buffer_slice(&text), &lock) == T4_OK &&
+                     glance_at(store, MANIFEST_KEY, &text) &&
+                     manifest_decode(buffer_slice(&text), &manifest) == T4_OK &&
+                     is_current(s, &lock, &manifest);
 
-    buffer_free(&lock);
-    buffer_free(&manifest);
+    buffer_free(&text);
     return is_usable;
 }
 
@@ -75,46 +77,21 @@ fetch(const struct subject *s, const char *key, struct buffer *out, struct error
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
-static t4_status
-note_slot(void *last, struct t4_slice key, const struct t4_object_info *info)
-{
-    uint64_t slot;
-
-    (void)info;
-    if (slot_key_parse(key, &slot))
-        *(uint64_t *)last = slot;
-    return T4_OK;
-}
-
 /* A leader uploads for some seconds before it notices the loss. */
 static t4_status
 examine_slots(const struct subject *s, struct target_state *out, struct error *error)
 {
-    struct buffer object = {0};
-    char key[SLOT_KEY_BYTES];
-    struct segment newest;
-    uint64_t last = UINT64_MAX;
-    t4_status status = objectlog_walk(s->log, "wal/", "", note_slot, &last, error);
+    struct chain_slot last;
+    t4_status status = survey_last_slot(s->log, &last, error);
 
-    if (status != T4_OK || last == UINT64_MAX)
-        return status;
-    if (epoch_of(last) > out->epoch)
-        out->epoch = epoch_of(last);
-    slot_key(key, last);
-    status = fetch(s, key, &object, error);
-    if (status == T4_E_CORRUPT) { /* a seal returns no damaged bytes */
-        buffer_clear(&object);
-        status = T4_OK;
-    }
+    if (epoch_of(last.number) > out->epoch)
+        out->epoch = epoch_of(last.number);
     /* Those without a writer come from an interrupted attempt. */
-    if (status == T4_OK && segment_decode(buffer_slice(&object), &newest) == T4_OK &&
-        newest.writer != 0) {
-        status = check_ids(s, newest.cluster_id, newest.lineage, error);
-        out->term = newest.term > out->term ? newest.term : out->term;
-        out->last_index = newest.last_index;
-    }
-    buffer_free(&object);
-    return status;
+    if (status != T4_OK || last.head.writer == 0)
+        return status;
+    out->term = last.head.term > out->term ? last.head.term : out->term;
+    out->last_index = last.head.last_index;
+    return check_ids(s, last.head.cluster_id, last.head.lineage, error);
 }
 
 static t4_status
@@ -143,19 +120,6 @@ target_announce_epoch(const struct subject *s, uint64_t start, struct error *err
              (uint32_t)epoch_of(start));
     status = objectlog_create(s->log, key, slice_str(key), error);
     return status == T4_E_EXISTS ? T4_OK : status;
-}
-
-static t4_status
-check_cluster(const struct subject *s, struct error *error)
-{
-    struct buffer text = {0};
-    struct cluster_object cluster;
-    t4_status status = fetch(s, CLUSTER_KEY, &text, error);
-
-    if (status == T4_OK && cluster_decode(buffer_slice(&text), &cluster) == T4_OK)
-        status = check_ids(s, cluster.cluster_id, cluster.lineage, error);
-    buffer_free(&text);
-    return status;
 }
 
 /* That record would outlast the re-seed, and make repairs and the other site take us for a standby. */
@@ -191,53 +155,38 @@ is_to_be_replaced(const struct subject *s)
     return false;
 }
 
-/* A missing or unreadable object reads as empty. */
 static t4_status
-fetch_old(const struct subject *s, struct old_object *o, struct buffer *text,
-          struct error *error)
+judge_roots(const struct subject *s, const struct roots *r, struct target_state *out,
+            struct error *error)
 {
-    t4_status status = objectlog_fetch_version(s->log, o->key, OBJECT_TEXT_MAX, text,
-                                               &o->version, error);
-
-    o->exists = status == T4_OK || status == T4_E_CORRUPT;
-    if (status != T4_OK)
-        buffer_clear(text);
-    return o->exists || status == T4_E_NOTFOUND ? T4_OK : status;
-}
-
-static t4_status
-judge_roots(const struct subject *s, struct t4_slice lock_text,
-            struct t4_slice manifest_text, struct target_state *out, struct error *error)
-{
-    struct manifest_object m;
-    struct lock_object lock;
-    t4_status decoded = lock_decode(lock_text, &lock);
-    bool has_lock = decoded == T4_OK,
-         has_manifest = manifest_decode(manifest_text, &m) == T4_OK;
+    const struct manifest_object *m = objectlog_manifest(s->log);
+    const struct lock_object *lock = objectlog_lock(s->log);
+    bool has_lock = r->lock.state == STORED_INTACT,
+         has_manifest = r->manifest.state == STORED_INTACT;
     /* Every leader raises the counter, so nobody has ever used such a manifest. */
-    bool is_unfinished = has_manifest && epoch_begins_at(m.counter);
+    bool is_unfinished = has_manifest && epoch_begins_at(m->counter);
 
     /* seed_retire_parent() knows neither the counters nor main's lineage. */
-    if (has_lock && lock.move == MOVE_PROMOTED &&
-        lock.cluster_id == s->identity.cluster_id) {
+    if (lock->move == MOVE_PROMOTED && lock->cluster_id == s->identity.cluster_id) {
         out->is_stored = true;
-        memcpy(out->successor, lock.moved, sizeof out->successor);
+        memcpy(out->successor, lock->moved, sizeof out->successor);
         return T4_OK;
     }
-    if (check_cluster(s, error) != T4_OK)
+    if (r->cluster.state == STORED_INTACT &&
+        check_ids(s, r->ids.cluster_id, r->ids.lineage, error) != T4_OK)
         return error->status;
-    out->is_replaced = (out->lock.exists || out->manifest.exists) &&
-                       decoded != T4_E_UNSUPPORTED && is_to_be_replaced(s);
+    out->is_replaced = (out->lock.exists || out->manifest.exists) && is_to_be_replaced(s);
     /* Its mark is all that keeps this store from serving beside its successor. */
-    if (out->is_replaced && has_lock && !s->donor->options.is_primary &&
-        (lock.move == MOVE_DONE || lock.move == MOVE_BEGUN)) {
+    if (out->is_replaced && !s->donor->options.is_primary &&
+        (lock->move == MOVE_DONE || lock->move == MOVE_BEGUN)) {
         error_set(error, T4_E_EXISTS, "%s has moved to %s", object_url(s->store),
-                  lock.moved);
+                  lock->moved);
         return error_hint(error,
                           "name that store with --to; if it is lost, " RECOVER_HINT);
     }
-    out->is_stored = !out->is_replaced && is_current(s, lock_text, manifest_text);
-    out->was_reseeded = out->is_stored && epoch_of(lock.counter) > 0;
+    out->is_stored =
+        !out->is_replaced && has_lock && has_manifest && is_current(s, lock, m);
+    out->was_reseeded = out->is_stored && epoch_of(lock->counter) > 0;
     if (out->is_stored)
         return T4_OK;
     if (!out->is_replaced &&
@@ -247,32 +196,23 @@ judge_roots(const struct subject *s, struct t4_slice lock_text,
         return error_hint(error, "add --to with an empty prefix; to use what is left "
                                  "in this one, " RECOVER_HINT);
     }
-    if (has_manifest) {
-        out->epoch = epoch_of(m.counter);
-        out->term = out->is_replaced ? m.term : 0;
-    }
-    if (!has_lock)
-        return T4_OK;
-    out->term = lock.term > out->term ? lock.term : out->term;
-    if (epoch_of(lock.counter) > out->epoch)
-        out->epoch = epoch_of(lock.counter);
-    return check_ids(s, lock.cluster_id, lock.lineage, error);
+    out->epoch = epoch_of(lock->counter > m->counter ? lock->counter : m->counter);
+    if (out->is_replaced)
+        out->term = lock->term > m->term ? lock->term : m->term;
+    return has_lock ? check_ids(s, lock->cluster_id, lock->lineage, error) : T4_OK;
 }
 
 t4_status
 target_examine(const struct subject *s, struct target_state *out, struct error *error)
 {
-    struct buffer lock = {0}, manifest = {0};
-    t4_status status;
+    struct roots r;
+    t4_status status = survey_roots(s->log, &r, error);
 
-    *out = (struct target_state){.lock.key = LOCK_KEY, .manifest.key = MANIFEST_KEY};
-    status = fetch_old(s, &out->lock, &lock, error);
+    *out = (struct target_state){
+        .lock = {LOCK_KEY, r.lock.state != STORED_MISSING, r.lock.info},
+        .manifest = {MANIFEST_KEY, r.manifest.state != STORED_MISSING, r.manifest.info}};
     if (status == T4_OK)
-        status = fetch_old(s, &out->manifest, &manifest, error);
-    if (status == T4_OK)
-        status = judge_roots(s, buffer_slice(&lock), buffer_slice(&manifest), out, error);
-    buffer_free(&lock);
-    buffer_free(&manifest);
+        status = judge_roots(s, &r, out, error);
     if (status == T4_OK && !out->is_stored)
         status = check_site(s, error);
     if (status != T4_OK || out->is_stored)
@@ -297,13 +237,11 @@ target_fence(const struct subject *s, uint64_t *term, int64_t *revision,
         return status;
     if (status == T4_OK)
         *term = next;
-    status = objectlog_refresh_manifest(s->log, error);
+    status = survey_roots(s->log, &(struct roots){}, error);
     if (status == T4_OK)
-        status = objectlog_survey_end(s->log, UINT64_MAX, &end, error);
+        status = survey_end(s->log, UINT64_MAX, &end, error);
     old = objectlog_end_jump(s->log, &end);
     old.hidden = old.hidden < end.n_damaged ? old.hidden : end.n_damaged;
-    if (objectlog_look_at_lock(s->log, &(struct error){0}) == T4_OK)
-        old.above = objectlog_lock(s->log)->released_revision;
     if (jump_highest_known(old) > *revision)
         *revision = jump_highest_known(old);
     return status == T4_E_CORRUPT ? T4_OK : status;

@@ -11,6 +11,7 @@
 #include "format/removals.h"
 #include "log/leadership/recovery.h"
 #include "log/objectlog/hosted.h"
+#include "log/objectlog/survey.h"
 #include "sites/switchover/pass.h"
 
 #define CLAIM_AFTER_NS (3 * SECOND) /* servers that watch `site` need no claim */
@@ -20,33 +21,18 @@
 
 /* --- the end of a chain ------------------------------------------------------------- */
 
-static t4_status
-note_slot(void *end, struct t4_slice key, const struct t4_object_info *info)
-{
-    struct slot_range *e = end;
-    uint64_t slot;
-
-    (void)info;
-    if (slot_key_parse(key, &slot)) {
-        e->free += slot == e->free;
-        e->after = slot + 1;
-    }
-    return T4_OK;
-}
-
 t4_status
 find_chain_end(struct objectlog *c, struct slot_range *e, struct error *error)
 {
-    const struct manifest_object *m = objectlog_manifest(c);
     t4_status status = objectlog_refresh_manifest(c, error);
-    char key[SLOT_KEY_BYTES] = "";
+    uint64_t first = first_needed_slot(objectlog_manifest(c));
+    struct log_survey s = {};
 
-    e->first = m->newest.place.next_slot > m->floor.next_slot ? m->newest.place.next_slot
-                                                              : m->floor.next_slot;
-    e->free = e->after = e->first;
-    if (e->first > 0)
-        slot_key(key, e->first - 1);
-    return status == T4_OK ? objectlog_walk(c, "wal/", key, note_slot, e, error) : status;
+    if (status == T4_OK)
+        status = survey_list(c, first, &s, error);
+    *e = (struct slot_range){first, s.free, s.slots.len > 0 ? s.last + 1 : first};
+    log_survey_free(&s);
+    return status;
 }
 
 t4_status

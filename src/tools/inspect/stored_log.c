@@ -3,7 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "log/objectlog/damage.h"
+#include "log/objectlog/survey.h"
 #include "tools/inspect/inspect.h"
 
 #define TIMEOUT_NS UINT64_C(30000000000)
