@@ -154,7 +154,8 @@ segment_decode(struct t4_slice object, struct segment *s)
 bool
 segment_was_sent_after(const struct segment *s, uint64_t term, uint64_t index)
 {
-    return s->term > term || (s->committed < s->first_index && s->committed > index);
+    return s->term > term || (s->term == term && s->first_index == index + 1) ||
+           (s->committed < s->first_index && s->committed > index);
 }
 
 bool
