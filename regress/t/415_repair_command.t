@@ -13,6 +13,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 
 import t4test
 from buckettest import JUMP, LOCK, MANIFEST, REGISTRY, side_by_side
+from clustertest import wait_for
 from reseedtest import await_loading
 
 OFTEN, RARELY = "--checkpoint-interval=100ms", "--checkpoint-interval=1h"
@@ -231,6 +232,24 @@ def gap(site):
     assert not site.objects.path("catalog").exists()
 
 
+def archived(site):
+    """a damaged segment that an archive has too is deleted, also beside a leader"""
+    site.launch(OFTEN)
+    site.put(3)
+    slots = {key: site.objects.get(key) for key in site.objects.list("wal/")[-2:]}
+    site.put(70)
+    wait_for("their removal", lambda: site.checkpoint() or not slots.keys() & site.objects.list("wal/"))
+    for key, body in slots.items():
+        site.objects.put(key, body[:-1])
+        assert not site.verifies() and key in site.said
+        assert site.repair("--dry-run") == 0 and key in site.objects.list()
+        assert site.repair() == 0 and key in site.said and site.verifies()
+        if site.servers[0].running():
+            site.stop()
+    site.start()
+    site.check_writes()
+
+
 def unwritten(site):
     """a database without any write has lost nothing"""
     site.launch()
@@ -325,7 +344,7 @@ def reseeded(site):
 
 
 CASES = [case for case in (cluster, built_in, empty_disk, running_async, lost_async, set_back, interrupted, restored, gap,
-                           earlier_term, cluster_set_back, unwritten, checkpoints, sealed, fleet, own_key, reseeded)
+                           archived, earlier_term, cluster_set_back, unwritten, checkpoints, sealed, fleet, own_key, reseeded)
          if case.__name__ in sys.argv or len(sys.argv) == 1]
 TAP = t4test.Tap()
 for case, failure in zip(CASES, side_by_side([(case, False) for case in CASES], 6), strict=True):

@@ -48,6 +48,8 @@ take_held(void *arg, struct fetched *f, struct error *error)
     const struct held *h = &l->held[f->i];
     char archive[ARCHIVE_KEY_BYTES];
     struct segment s;
+    t4_status status;
+    bool is_spare;
 
     archive_key(archive, h->first, h->last);
     if (f->status == T4_E_NOTFOUND)
@@ -69,8 +71,18 @@ take_held(void *arg, struct fetched *f, struct error *error)
         v->result->late++;
         return T4_OK;
     }
-    return walk_wrong(&l->walk, f->key, error,
-                      "is not the object that %s has in its place", archive);
+    is_spare = !h->slot.skipped && h->slot.slot < v->manifest.floor.next_slot &&
+               (f->status != T4_OK ||
+                segment_decode(buffer_slice(&f->object), &s) == T4_E_CORRUPT);
+    status = is_spare ? walk_wrong(&l->walk, f->key, error,
+                                   "is damaged, but %s has an intact copy: t4 store "
+                                   "repair deletes it",
+                                   archive)
+                      : walk_wrong(&l->walk, f->key, error,
+                                   "is not the object that %s has in its place", archive);
+    if (is_spare && v->options->unused != NULL)
+        v->options->unused(v->options->arg, f->key);
+    return status;
 }
 
 static t4_status

@@ -7,7 +7,6 @@
 #include "data/checkpoint/list.h"
 #include "data/verify/verify.h"
 #include "format/archive.h"
-#include "log/objectlog/damage.h"
 #include "recover/repair/repair_int.h"
 
 #define FAULTS_MAX 10000u
@@ -233,6 +232,22 @@ rebuild(struct repair *r, struct error *error)
     return status;
 }
 
+/* A leader looks for archived segments only when its term begins, so we do not leave them to it. */
+static t4_status
+remove_archived_slots(struct repair *r, struct error *error)
+{
+    t4_status status = T4_OK;
+    struct fault *f;
+
+    EACH (f, r->faults)
+        if (status == T4_OK && f->is_unused && !f->is_mended &&
+            slot_key_parse(slice_str(f->key), &(uint64_t){})) {
+            status = repair_remove(r, f->key, "an archive has it", error);
+            f->is_mended = true;
+        }
+    return status;
+}
+
 t4_status
 repair_files(struct repair *r, struct error *error)
 {
@@ -246,6 +261,8 @@ repair_files(struct repair *r, struct error *error)
     if (status == T4_OK && r->faults.len > 0 && !may_have_leader(r) &&
         !r->options->dry_run)
         status = rebuild(r, error);
+    if (status == T4_OK)
+        status = remove_archived_slots(r, error);
     if (status == T4_OK)
         status = settle_aside(r, error);
     if (status != T4_OK)
