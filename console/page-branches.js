@@ -30,7 +30,8 @@ function lanesOf({ self, items }) {
 function graph({ self, revision }, lanes, chosen, width) {
   const right = width - Math.min(260, width * 0.6);
   // Names often differ only at the end, so a long one continues on the next line.
-  const line = new RegExp(`.{1,${Math.max(8, Math.floor((width - right - 18) / LETTER))}}`, "g");
+  const letters = `.{1,${Math.max(8, Math.floor((width - right - 18) / LETTER))}}`;
+  const line = new RegExp(`${letters}(?<=[-/_.]|$)|${letters}`, "g");
   const label = (name, y) =>
     name.match(line).map((text, i) => s("tspan.name", { x: right + 14, y: y + 5 + i * LINE }, text));
   const heightOf = name => LANE + (name.match(line).length - 1) * LINE;

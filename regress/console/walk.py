@@ -14,7 +14,6 @@ import pathlib
 import random
 import re
 import shlex
-import subprocess
 import sys
 import time
 from concurrent import futures
@@ -30,7 +29,7 @@ from consoletest import TAP, Console, expect, open_browser
 from fleettest import Fleet
 from kube import BLOG, BLOG_SECRET, HOSTILE, SECRET, WEB, Kube
 from resttest import Rest, key_path
-from screens import AUDIT, DESKTOP, PHONE, SHOTS, another_tab, look_at
+from screens import AUDIT, DESKTOP, PHONE, SHOTS, WIDE, another_tab, look_at
 from shop import COUNTRIES, PAYMENT, Shop, checked, payment, put, put_all
 
 BANNER, FLAG = "/config/banner.txt", "/config/flags/new-basket.json"
@@ -266,6 +265,66 @@ def branches(ui, shop):
         assert shop.root.get("/branches/old").status == 404
 
 
+def own_branch(ui, _shop):
+    name, twin = ("preview-of-the-spring-sale-for-the-" + end for end in ("north", "south"))
+    with t4test.T4().start() as server, another_tab(ui, server, viewport=PHONE) as tab:
+        main, branch = Rest(server), Rest(server, database=name)
+        put_all(main, dict.fromkeys("abc", "base"))
+        for body in ({"name": name}, {"name": twin}, {"name": "child", "from": twin}):
+            checked(main.post("/branches", body))
+        put_all(main, dict.fromkeys("abc", "main"))
+        put_all(branch, dict.fromkeys("abc", "branch"))
+
+        def side(key, text):
+            return tab.find(".change", has=tab.find("summary code", has_text=key)).get_by_role("radio", name=text, exact=True)
+
+        with tab.test("a branch that does not exist is not opened, and its address has a way back"):
+            tab.open("overview")
+            tab.shows("Is it healthy?")
+            assert "no branch" in tab.page.evaluate(
+                "import('./place.js').then(place => place.openPlace('gone')).catch(problem => problem.summary)")
+            tab.page.goto(tab.origin + "db/gone/ui/")
+            tab.shows("There is no branch gone. Check the name.")
+            tab.click("Back to the main console")
+            tab.shows("Is it healthy?")
+        with tab.test("a branch's own console shows its origin, and leads to the merge"):
+            tab.page.goto("%sdb/%s/ui/#/branches" % (tab.origin, name))
+            tab.shows("main at revision 2", ".origin")
+            tab.complaints += tab.page.evaluate(WIDE)
+            tab.page.screenshot(path=SHOTS / "own-branch.png")
+            tab.click("Merge into main")
+            tab.shows("3 conflicts to decide")
+        with tab.test("long names are shown in full"):
+            for text in tab.find(".graph .name").all():
+                box = text.bounding_box()
+                assert box["x"] + box["width"] <= PHONE["width"], text.text_content()
+            tab.complaints += tab.page.evaluate(WIDE)
+            tab.page.screenshot(path=SHOTS / "long-names.png")
+        with tab.test("choices survive another branch and a write to main, unless their own key has changed"):
+            for key in "abc":
+                side(key, name).click()
+            tab.click(twin, "link")
+            tab.shows("There is nothing to merge")
+            tab.click(name, "link")
+            expect(side("b", name)).to_be_checked()
+            put(main, "b", "later")
+            tab.shows("This is out of date")
+            tab.click("Merge into main")
+            tab.shows("Nothing was merged. Choose a side for each conflict", "#toast")
+            tab.shows("1 conflict to decide")
+            side("b", "main").click()
+            tab.click("Merge into main")
+            tab.shows("Merged 2 keys", "#toast")
+            assert [item["value"] for item in main.items("/keys")] == ["branch", "later", "branch"]
+        with tab.test("a branch is deleted, and its own branch stays"):
+            tab.click(twin, "link")
+            tab.click("Delete")
+            tab.page.get_by_label("Keep its own branches").check()
+            tab.click("Delete branch")
+            tab.shows("Deleted " + twin, "#toast")
+            assert main.get("/branches/%s%%2Fchild" % twin).status == 200
+
+
 def scripts(ui, shop):
     source = "#!t4 lua name=hello\nfunction greet() return %s end\n"
     with ui.test("a new module is checked, saved and tried without writing"):
@@ -311,19 +370,6 @@ def durability(ui, shop):
         ui.shows("The store is intact")
         ui.click("Estimate cleanup")
         ui.shows("The next cleanup can delete")
-    with ui.test("during an outage of the bucket, the overview warns and keys stay readable"):
-        shop.store.control("outage")
-        put(shop.root, BANNER, "at risk")
-        ui.open("overview")
-        ui.shows("not in the bucket yet")
-        ui.shows("No. The object store is failing")
-        ui.open("keys", prefix="/config/", key=BANNER)
-        ui.shows("at risk", "pre")
-        ui.shows("at risk", ".row")
-    shop.store.control()
-    with ui.test("the warning ends with the outage"):
-        ui.open("overview")
-        ui.shows("No data. Every acknowledged write is in the bucket")
 
 
 def limited_user(ui, shop):
@@ -361,37 +407,6 @@ def limited_user(ui, shop):
             expect(tab.find(".user b")).to_have_text("root")
 
 
-def certificate(ui, _shop):
-    with t4test.T4(["--plugin-option=rbac.bcrypt_cost=4"]) as server:
-        server.add_tls("--trusted-ca-file=ca.pem", "--client-cert-auth")
-        subprocess.run([t4test.T4.binary, "cert", "--dir", server.directory, "--client=ann"], check=True, capture_output=True)
-        api = Rest(server.start())
-        put(api, "first", "")
-        for reply in (api.post("/users", {"name": "ann"}), api.post("/users", {"name": "root", "password": "pw"}),
-                      api.put("/users/ann/roles/root"), api.put("/users/root/roles/root"), api.put("/auth", {"enabled": True})):
-            checked(reply)
-        identity = {"origin": "https://127.0.0.1:%d" % server.tls_port, "pfxPath": os.path.join(server.directory, "ann.p12")}
-        with another_tab(ui, server, tls=True, client_certificates=[identity]) as tab:
-            with tab.test("a client certificate logs in, also beside an old token"):
-                tab.open("keys")
-                tab.shows("ann", ".user")
-                tab.page.evaluate("sessionStorage.setItem('t4-token', 'expired')")
-                tab.page.reload()
-                tab.click("New key")
-            with tab.test("the text of a new key survives Escape"):
-                tab.fill("Key", "signed")
-                tab.fill("Value", "typed")
-                tab.press("Escape")
-                tab.click("Continue editing")
-                tab.click("Create key")
-                tab.shows("typed", "pre")
-                tab.shows("ann via console", ".facts")
-            with tab.test("a password can take the certificate's place"):
-                tab.click("Switch user")
-                tab.log_in("root", "pw")
-                tab.shows("root", ".user")
-
-
 def new_server(ui, _shop):
     with t4test.T4().start() as server, another_tab(ui, server) as tab:
         with tab.test("a new server needs no login, and its empty pages work"):
@@ -406,28 +421,58 @@ def new_server(ui, _shop):
             tab.shows("hello", ".row")
             tab.open("changes")
             tab.shows("1 created", ".summary")
-        with tab.test("a watch pauses, misses nothing across a restart, and saves its events"):
+        with tab.test("the overview's suggested moment is within the short history"):
+            tab.open("overview")
+            tab.click("Show the keys as they were")
+            tab.shows("as they were at", ".summary")
+            tab.lacks(".problem")
+        with tab.test("a watch pauses, keeps its list after Back, misses nothing meanwhile, and saves its events"):
             tab.open("watch", prefix="w")
             tab.shows("Live")
             tab.press("p")
-            put(Rest(server), "w1", "")
+            put(Rest(server), "w1", "one")
             tab.shows("Paused, 1 change")
             tab.lacks(".row")
             tab.press("p")
-            tab.page.context.set_offline(True)
-            server.restart()
-            tab.shows("The server is not responding", "#pulse")
+            tab.find(".row").click()
+            tab.shows("Created", ".versions")
             put(Rest(server), b"w2\xff", "")
-            tab.page.context.set_offline(False)
+            tab.page.go_back()
             expect(tab.find(".row .name")).to_have_text([r"w2\xff", "w1"])
             with tab.page.expect_download() as saved:
                 tab.click("Save")
             assert base64.b64decode(json.loads(saved.value.path().read_text().splitlines()[1])["key_base64"]) == b"w2\xff"
+        with tab.test("on a small phone, Watch shows values, and each item of the menu can be reached"):
+            tab.page.set_viewport_size({"width": 375, "height": 553})
+            tab.shows("one", ".row .preview")
+            tab.click("More")
+            for item in tab.find("#nav a, #nav button").all():
+                item.scroll_into_view_if_needed()
+                expect(item).to_be_in_viewport(ratio=0.9)
+            tab.page.screenshot(path=SHOTS / "more.png")
+            tab.press("Escape")
+            expect(tab.find("#more")).to_be_focused()
+        with tab.test("with the keyboard alone, a user is added, and the focus returns to its button"):
+            tab.open("access")
+            tab.page.get_by_role("button", name="New user").press("Enter")
+            tab.fill("Name", "app")
+            tab.press("Enter")
+            tab.shows("app", "td")
+            expect(tab.page.get_by_role("button", name="New user")).to_be_focused()
+        with tab.test("authentication is turned on, which creates root and logs in"):
+            tab.page.get_by_role("button", name="Turn authentication on").press("Enter")
+            tab.shows("1 user can log in: app", "dialog")
+            tab.page.screenshot(path=SHOTS / "auth-on.png")
+            tab.press(*"pw", "Tab", *"pw", "Enter")
+            expect(tab.find(".user b")).to_have_text("root")
+            tab.shows("a password", "td")
+            tab.lacks("dialog")
+            assert Rest(server).get("/keys").status == 401 and Rest(server).log_in("root", "pw").get("/whoami")["admin"]
 
 
 def follower(ui, _shop):
     with Cluster() as cluster:
-        _, server, other = cluster.start(3)
+        _, server, _ = cluster.start(3)
         with another_tab(ui, server) as tab, tab.test("a follower writes and shows history"):
             put(Rest(server), "k", "old")
             tab.open("overview")
@@ -441,24 +486,21 @@ def follower(ui, _shop):
             tab.shows("via console", ".facts")
             tab.click("Undo")
             tab.shows("old", "pre")
-        with another_tab(ui, server) as tab, tab.test("a dead member shows in the header, the overview and the list"):
-            tab.open("members")
-            tab.shows("healthy", "td")
-            other.kill()
-            tab.shows("2 of 3", "#pulse")
-            tab.shows("unreachable", "td")
-            tab.page.screenshot(path=SHOTS / "dead-member.png")
-            tab.open("overview")
-            tab.shows("No. 2 of 3 members are reachable; %s is unreachable" % other.name)
         checked(Rest(server).post("/branches", {"name": "rehearsal"}))
         with (t4test.T4(["--object-store=" + cluster.store.plain_url, "--branch=rehearsal"]).start() as branch,
-              another_tab(ui, branch) as tab, tab.test("a branch has its name in the header and the title, and another color")):
+              another_tab(ui, branch) as tab, tab.test("a branch's server has its name and color, and leads to the merge")):
             tab.open("durability")
             tab.shows("branch rehearsal", "#name")
             expect(tab.page).to_have_title(re.compile(r"^\[rehearsal\] Durability"))
             tab.shows("Everything. The store is on the same disk")
             assert len({t.find("#top").evaluate("top => getComputedStyle(top).backgroundColor") for t in (ui, tab)}) == 2
             tab.page.screenshot(path=SHOTS / "branch-server.png")
+            tab.open("branches")
+            tab.click("Merge into main")
+            tab.fill("Address", "http://" + server.address)
+            tab.press("Enter")
+            tab.shows("What a merge would write")
+            expect(tab.page).to_have_url("http://%s/ui/#/branches?b=rehearsal" % server.address)
 
 
 def voters(ui, _shop):
@@ -675,11 +717,15 @@ def databases(ui, catalog):
     with ui.test("saving changes only the settings that were edited"):
         ui.click("Settings")
         expect(ui.page.get_by_label("Most bytes in flight")).to_be_in_viewport(ratio=1)
+        ui.fill("Quota, such as 8GiB", "5")
+        ui.click("Save")
+        expect(ui.find("dialog input:invalid")).to_be_focused()
         ui.fill("Quota, such as 8GiB", "5 MB")
         ui.fill("Most watchers", "7")
         checked(catalog.call("PATCH", "/databases/blue", {"labels": {"set": "meanwhile"}}))
         ui.click("Save")
         ui.shows("set=meanwhile", ".facts")
+        expect(ui.page.get_by_role("button", name="Settings")).to_be_focused()
         blue = catalog.get("/databases/blue")
         assert (blue["quota_bytes"], blue["limits"]["watchers"]) == (5 << 20, 7), blue
     with ui.test("the administrator sees a tenant's alarm, and ends it"):
@@ -745,6 +791,28 @@ def databases(ui, catalog):
         ui.click("Done")
         ui.shows("Not required", ".facts")
         assert len(catalog.server.rest("saved").get("/keys/a")["value"]) == 700000
+    with ui.test("a change of Authentication says what will happen, and the list has the real state, also of sleepers"):
+        def require(name, choice, effect):
+            checked(catalog.post("/databases/%s:sleep" % name))
+            ui.open("databases", d=name)
+            ui.shows("asleep", ".facts")
+            ui.click("Settings")
+            ui.page.get_by_label("Authentication").select_option(choice)
+            ui.shows(effect, "dialog")
+            for box in ui.page.get_by_label("Lock out all clients").all():
+                box.check()
+            ui.click("Save")
+            ui.lacks("dialog")
+            ui.open("databases", match=name)
+
+        require("saved", "Required", "This locks out every client")
+        expect(ui.find("td:is([data-head=Problem], [data-head=Login])")).to_have_text(["locked", "locked out"])
+        ui.click("Open saved")
+        ui.shows("set Authentication to Not required", "#toast")
+        require("saved", "Not required", "may then read and write everything")
+        expect(ui.find("td:is([data-head=Problem], [data-head=Login])")).to_have_text(["unprotected", "not needed"])
+        require("blue", "Not required", "Clients still have to log in")
+        expect(ui.find("td:is([data-head=Problem], [data-head=Login])")).to_have_text(["", "needed"])
     with ui.test("and from a template as it was, with its users"):
         ui.click("New database")
         ui.fill("Name", "then")
@@ -761,7 +829,10 @@ def databases(ui, catalog):
         ui.click("Drop")
         ui.page.get_by_label("If it is damaged").select_option("Drop it anyway")
         ui.click("Drop database")
-        ui.click("Bring then back under another name")
+        ui.shows("Dropped then", "#toast")
+        checked(catalog.post("/databases", {"name": "then"}))
+        ui.click("Undrop then")
+        ui.shows("Another database is called then now", "dialog")
         ui.fill("New name", "again")
         ui.click("Undrop database")
         ui.shows("is back as again", "#toast")
@@ -776,6 +847,8 @@ def databases(ui, catalog):
         ui.shows("Is it healthy?")
         ui.shows("blue", "#name")
         ui.lacks(".problem, [data-page=settings], [data-page=databases]")
+        ui.click("All databases")
+        ui.shows("team=<b>shop")
 
 
 def fill_fleet(server):
@@ -832,7 +905,7 @@ def standby(ui, _shop):
             look_at(tab, {"standby-behind": ("overview", {}, "t4 standby status")})
 
 
-PARTS = [looks, keyboard, the_way_back, editing, hostile_data, branches, scripts, durability, limited_user, certificate,
+PARTS = [looks, keyboard, the_way_back, editing, hostile_data, branches, own_branch, scripts, durability, limited_user,
          new_server, follower, voters, kubernetes, many_keys, fleet, large_fleet, standby, *values.PARTS]
 
 

@@ -35,10 +35,12 @@ PREFERENCES = {"network.dns.disabled": True, "network.trr.mode": 5, "network.pro
                # WebDriver BiDi cannot set these for one tab.
                "ui.prefersReducedMotion": 1, "dom.events.testing.asyncClipboard": True}
 
-sys.path[:0] = glob.glob(os.path.join(TOOLS, "lib", "python*", "site-packages"))
+sys.path[:0] = glob.glob(os.path.join(TOOLS + "-firefox" * IS_FIREFOX, "lib", "python*", "site-packages"))
 try:
     from playwright.sync_api import Error, expect, sync_playwright
 except ImportError:
+    if IS_FIREFOX:
+        raise
     TAP.skip_all("Playwright is missing: run regress/console/build " + TOOLS)
 if IS_FIREFOX and FIREFOX is None:
     sys.exit("Firefox is missing: install Debian's package firefox-esr")
@@ -60,6 +62,8 @@ class Console:
 
     def __init__(self, browser, server, tls=False, **options):
         self.origin = "https://127.0.0.1:%d/" % server.tls_port if tls else "http://%s/" % server.address
+        if IS_FIREFOX:
+            options.pop("permissions", None)  # see PREFERENCES
         self.page = browser.new_page(**{"viewport": {"width": 1200, "height": 720}, "timezone_id": "UTC",
                                         "reduced_motion": "reduce", "ignore_https_errors": tls} | options)
         self.page.set_default_timeout(TIMEOUT_MS)

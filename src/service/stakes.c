@@ -121,9 +121,9 @@ describe_failover(const struct node_cluster_view *v, const struct stakes *s,
             s->n_servers > 2 ? "servers" : "server");
     else if (v->by_majority)
         SAY(f->outcome,
-            "All writes stop, because they need %u of the %u voters, and no other is "
+            "All writes stop, because they need %u of the %u voters, and only %u are "
             "running.",
-            needed, v->n_voters);
+            needed, v->n_voters, s->n_servers);
     else if (lacks_store)
         SAY(f->outcome, "All writes stop until the bucket is back.");
     else
