@@ -57,6 +57,12 @@ def conditions():
     TAP.equal(R.put("/keys/c", b"0", {"If-Match": "*"}).status, 412, "If-Match: * needs the key")
     first = R.put("/keys/c", b"1", {"If-None-Match": "*"}).headers["ETag"]
     TAP.equal(R.put("/keys/c", b"x", {"If-None-Match": "*"}).status, 412, "If-None-Match: * creates only once")
+    TAP.equal([R.put("/keys/" + key, b"x", {name: tag})["cause"] for key, name, tag in (
+        ("c", "If-None-Match", "*"), ("c", "If-Match", '"1"'), ("gone", "If-Match", first))],
+        ["key-exists", "key-changed", "key-deleted"], "the cause tells failed conditions apart")
+    TAP.equal([R.get(key_path("a; b"))["summary"], R.get("/branches/a")["summary"], R.get("/moment", at="a; b")["summary"]],
+              ['the key "a; b" does not exist', "there is no such branch", '"a; b" is not a time, a revision or the label of a mark'],
+              "a summary leaves the advice out, and keeps what the user typed")
     TAP.equal((R.get("/keys/c", headers={"If-None-Match": first}).status, R.call("HEAD", "/keys/c").headers["ETag"]),
               (304, first), "reads have the ETag of the write")
     TAP.equal(R.put("/keys/c", b"2", {"If-Match": first}, prev_kv=1)["previous"]["value"], "1", "If-Match swaps")

@@ -373,6 +373,21 @@ def lost_object(browser):
             ui.shows("Up to everything. No server can start from the bucket.")
 
 
+def outage(browser):
+    with t4test.T4().start() as server:
+        ui = Console(browser, server, viewport={"width": 390, "height": 760})
+        with ui.test("a phone shows an outage, and a page that could not load recovers by itself"):
+            ui.open("members")
+            ui.shows("healthy", "td")
+            server.kill()
+            ui.press("g", "a")
+            ui.shows("The server is not responding", "#outage")
+            ui.shows("The server is not responding", ".problem")
+            server.start()
+            ui.shows("Authentication is off")
+        ui.page.close()
+
+
 def outside_branch(browser):
     with Prefixes() as stores:
         must(ask(stores.start("prod"), "branch", "fork", "ci", "--into=" + stores.url("ci")))
@@ -432,6 +447,7 @@ def main():
                 if not TAP.failed:
                     part(ui, root)
             lost_object(browser)
+            outage(browser)
             outside_branch(browser)
             fleet(browser)
     TAP.done()

@@ -166,6 +166,12 @@ def fleet():
         TAP.equal(list(found), ["open_access", "database_full full", "unsafe_store", "database_nearly_full tight", "same_disk",
                                 "database_unprotected broken", "database_unprotected"], "a fleet's list covers its sleepers")
         TAP.ok("2 more" in found["database_unprotected"]["text"], "those beyond the limit are counted")
+        for no_auth in (True, False):
+            for name in ("fine", "broken"):
+                server.rest("catalog").call("PATCH", "/databases/" + name, {"no_auth": no_auth == (name == "fine")})
+            TAP.equal([name for name in findings(server) if name.endswith((" fine", " broken"))],
+                      ["database_locked broken" if no_auth else "database_unprotected broken"],
+                      "what a sleeper's authentication really is decides, not only its setting")
         TAP.equal(metrictest.total(server, "t4_fleet_wake_seconds_count"), wakes, "none has woken")
         pathlib.Path(server.show("broken")["url"].split("://")[1], "fleet").write_text("garbage")
         server.act("broken", "wake")

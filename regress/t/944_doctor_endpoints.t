@@ -122,6 +122,10 @@ def cluster():
         retry(leader.client.put, b"key")
         wait_for("the cost", lambda: re.search(r"acknowledged; all disks would lose \d+ writes", leader.status()["at_stake"]))
         TAP.ok("all disks would lose the writes that are not yet uploaded" in second.status()["at_stake"], "t4 status gives the cost of all disks")
+        costs = [[(f["event"], f["loses"].split()[:2], f["outcome"]) for f in Rest(server).get("/diagnosis")["promise"]["failures"]]
+                 for server in (leader, second)]
+        TAP.ok(costs[0] == costs[1] and costs[1][2][:2] == ("all disks are lost", ["The", "last"]),
+               "a follower knows what each failure would cost now, as its leader does", costs)
         odd_members(leader)
         unchecked_endpoints(leader)
 
