@@ -275,6 +275,9 @@ def own_branch(ui, _shop):
         put_all(main, dict.fromkeys("abc", "main"))
         put_all(branch, dict.fromkeys("abc", "branch"))
 
+        def choose(branch_name):
+            tab.page.get_by_role("link", name=branch_name, exact=True).press("Enter")
+
         def side(key, text):
             return tab.find(".change", has=tab.find("summary code", has_text=key)).get_by_role("radio", name=text, exact=True)
 
@@ -303,9 +306,9 @@ def own_branch(ui, _shop):
         with tab.test("choices survive another branch and a write to main, unless their own key has changed"):
             for key in "abc":
                 side(key, name).click()
-            tab.click(twin, "link")
+            choose(twin)
             tab.shows("There is nothing to merge")
-            tab.click(name, "link")
+            choose(name)
             expect(side("b", name)).to_be_checked()
             put(main, "b", "later")
             tab.shows("This is out of date")
@@ -317,7 +320,7 @@ def own_branch(ui, _shop):
             tab.shows("Merged 2 keys", "#toast")
             assert [item["value"] for item in main.items("/keys")] == ["branch", "later", "branch"]
         with tab.test("a branch is deleted, and its own branch stays"):
-            tab.click(twin, "link")
+            choose(twin)
             tab.click("Delete")
             tab.page.get_by_label("Keep its own branches").check()
             tab.click("Delete branch")
