@@ -211,6 +211,7 @@ export async function createBranch(moment) {
       ]),
     ],
     action: "Create branch",
+    advice: { "invalid-request": "A name has up to 63 letters, digits, dots, underscores and hyphens." },
     async submit({ name, leases }) {
       const source = moment?.id ? { checkpoint: moment.id } : { rev: moment?.revision };
       const branch = await post("/branches", { name, leases, from, ...source });

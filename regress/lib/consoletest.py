@@ -32,8 +32,11 @@ PREFERENCES = {"network.dns.disabled": True, "network.trr.mode": 5, "network.pro
                "network.captive-portal-service.enabled": False, "network.connectivity-service.enabled": False,
                "dom.push.connection.enabled": False, "browser.region.network.url": "", "app.normandy.enabled": False,
                "services.settings.server": "data:,#remote-settings-dummy/v1", "toolkit.telemetry.server": "",
+               "browser.download.alwaysOpenPanel": False,  # it would take the keyboard
                # WebDriver BiDi cannot set these for one tab.
                "ui.prefersReducedMotion": 1, "dom.events.testing.asyncClipboard": True}
+# For a screenshot in Firefox, Playwright adds the style sheet "body {}". The security policy refuses it by this hash.
+SCREENSHOT_STYLE = "sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCOT+SmwNZWA="
 
 sys.path[:0] = glob.glob(os.path.join(TOOLS + "-firefox" * IS_FIREFOX, "lib", "python*", "site-packages"))
 try:
@@ -69,9 +72,13 @@ class Console:
         self.page.set_default_timeout(TIMEOUT_MS)
         self.find = self.page.locator
         self.complaints = []
-        self.page.on("pageerror", lambda error: self.complaints.append(error.stack or error.message))
+        self.page.on("pageerror", self._on_error)
         self.page.on("console", self._on_message)
         self.page.on("dialog", self._on_dialog)
+
+    def _on_error(self, error):
+        if SCREENSHOT_STYLE not in (text := error.stack or error.message):
+            self.complaints.append(text)
 
     def _on_message(self, message):
         """Violations of the security policy arrive here. So do responses that the console handles."""
