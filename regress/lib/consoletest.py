@@ -32,6 +32,7 @@ PREFERENCES = {"network.dns.disabled": True, "network.trr.mode": 5, "network.pro
                "network.captive-portal-service.enabled": False, "network.connectivity-service.enabled": False,
                "dom.push.connection.enabled": False, "browser.region.network.url": "", "app.normandy.enabled": False,
                "services.settings.server": "data:,#remote-settings-dummy/v1", "toolkit.telemetry.server": "",
+               "network.proxy.allow_hijacking_localhost": True,  # Playwright's own proxy presents client certificates
                "browser.download.alwaysOpenPanel": False,  # it would take the keyboard
                # WebDriver BiDi cannot set these for one tab.
                "ui.prefersReducedMotion": 1, "dom.events.testing.asyncClipboard": True}
