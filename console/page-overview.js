@@ -158,7 +158,11 @@ export default function start(main, q, signal) {
     const [, { promise, failure }] = await readState();
     return { promise, failure };
   };
-  live(state, readState, health, { lines: 2, every: 2000 });
+  const readVerdict = async () => {
+    const [status, diagnosis] = await readState();
+    return [status, diagnosis && { ...diagnosis, promise: null }];
+  };
+  live(state, readVerdict, health, { lines: 2, every: 2000 });
   if (mayDiagnose) live(cost, readCost, risk, { lines: 2, every: 2000 });
   const reload = live(written, () => readChanges(homePrefix(), q.routine, signal), changes, { lines: 7 });
   follow(changed, reload, { every: 60000 }); // "the last hour" moves on

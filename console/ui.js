@@ -339,6 +339,7 @@ export function ask({ heading, text, fields, action, danger, submit, cancel, adv
       else toast(describe(problem, advice));
     }
     ok.disabled = false;
+    if (dialog.open && document.activeElement === document.body) ok.focus(); // a disabled button loses the focus
   }
   const actions = toolbar(
     ok,
