@@ -5,7 +5,6 @@
  */
 #include "service/stakes.h"
 
-#include <ctype.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -218,7 +217,7 @@ standby_stakes(struct node *node, const struct standby_report *v, struct stakes 
     else
         SAY(cost, "the writes of the last %.1f s%s", (double)v->lag_ms / 1e3,
             v->uploads_later ? ", and those that it has not uploaded yet" : "");
-    SAY(loses, "%c%s.", toupper(cost[0]), cost + 1);
+    SAY(loses, "%c%s.", cost[0] - 'a' + 'A', cost + 1);
     set_cost(&out->failure[IF_DISK_LOST], "the primary is lost",
              is_damaged || !v->is_complete || v->problem[0] != '\0', loses,
              "Writes stop until you promote this site.");
