@@ -68,6 +68,7 @@ let isCritical = false; // another server or a tenant may be in trouble without 
 function openMenu(open) {
   nav.classList.toggle("open", open);
   more.setAttribute("aria-expanded", open);
+  more.textContent = open ? "Close menu" : "More";
   if (open) $("a, button", nav).focus();
 }
 

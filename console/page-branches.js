@@ -47,7 +47,7 @@ function graph({ self, revision }, lanes, chosen, width) {
     places.set(b.name, { x, y });
     return s(
       b === chosen ? "a.branch.chosen" : "a.branch",
-      { href: href("branches", { b: b.name }), "aria-label": b.name },
+      { href: href("branches", { b: b.name }), "data-name": b.name },
       s("rect", { x, y: y - LANE / 2, width: width - x, height: heightOf(b.name), rx: 6 }),
       s("path", { d: `M${x} ${parent.y}V${y - 12}q0 12 12 12H${right}` }),
       s("circle", { cx: x, cy: parent.y, r: 3.5 }),

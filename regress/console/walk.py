@@ -84,6 +84,8 @@ def keyboard(ui, shop):
         ui.press("Escape", "/", *minute, "ArrowDown", "Enter")
         ui.shows(minute, ".keys .summary")
         ui.press("/", *"w-BASKET", "Enter")
+        ui.shows('"on": true', "[data-past] pre")
+        ui.press("n")
         ui.shows('"on": false', "pre")
     with ui.test("y copies a link to this revision"):
         ui.shows("new-basket", ".row")
@@ -276,7 +278,7 @@ def own_branch(ui, _shop):
         put_all(branch, dict.fromkeys("abc", "branch"))
 
         def choose(branch_name):
-            tab.page.get_by_role("link", name=branch_name, exact=True).press("Enter")
+            tab.find(".graph a[data-name='%s']" % branch_name).press("Enter")
 
         def side(key, text):
             return tab.find(".change", has=tab.find("summary code", has_text=key)).get_by_role("radio", name=text, exact=True)

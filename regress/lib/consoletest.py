@@ -36,8 +36,11 @@ PREFERENCES = {"network.dns.disabled": True, "network.trr.mode": 5, "network.pro
                "browser.download.alwaysOpenPanel": False,  # it would take the keyboard
                # WebDriver BiDi cannot set these for one tab.
                "ui.prefersReducedMotion": 1, "dom.events.testing.asyncClipboard": True}
-# For a screenshot in Firefox, Playwright adds the style sheet "body {}". The security policy refuses it by this hash.
-SCREENSHOT_STYLE = "sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCOT+SmwNZWA="
+FIREFOX_NOISE = (
+    # For a screenshot, Playwright adds the style sheet "body {}". The security policy refuses it by this hash.
+    "sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCOT+SmwNZWA=",
+    # Leaving a page aborts its requests on purpose.
+    "AbortError: The operation was aborted")
 
 sys.path[:0] = glob.glob(os.path.join(TOOLS + "-firefox" * IS_FIREFOX, "lib", "python*", "site-packages"))
 try:
@@ -78,7 +81,8 @@ class Console:
         self.page.on("dialog", self._on_dialog)
 
     def _on_error(self, error):
-        if SCREENSHOT_STYLE not in (text := error.stack or error.message):
+        text = error.stack or error.message
+        if not (IS_FIREFOX and any(noise in text for noise in FIREFOX_NOISE)):
             self.complaints.append(text)
 
     def _on_message(self, message):
