@@ -231,7 +231,7 @@ def hostile_data(ui, shop):
     with ui.test("the browser refuses markup, even from the console's own code"):
         assert ui.page.evaluate("() => { try { document.body.innerHTML = '<b>'; } catch { return true; } }")
         ui.shows("Keys")
-        ui.complaints[:] = [text for text in ui.complaints if "TrustedHTML" not in text]
+        ui.complaints[:] = [text for text in ui.complaints if not re.search("TrustedHTML|require-trusted-types", text)]
 
 
 def branches(ui, shop):
