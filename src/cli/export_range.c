@@ -15,7 +15,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "base/memory.h"
 #include "cli/inspect_remote.h"
 #include "cli/words.h"
 #include "data/lease/lease.h"
@@ -96,14 +95,16 @@ read_keys(struct reading *r, struct error *error)
     const struct t4_slice open = {};
     t4_status status;
 
-    /* Only a count that names its revision is certain to belong to it. */
-    if (remote_count(&r->remote, open, open, 0, &r->all, error) != T4_OK)
+    /* This only finds the revision.  A count is certain to belong to one only if it names it. */
+    if (remote_count(&r->remote, slice_str("/"), slice_str("0"), 0, &(uint64_t){},
+                     error) != T4_OK)
         return error->status;
     if (r->remote.header.revision < 1)
         return error_set(error, T4_E_INVALID, "the server does not report its revision");
     r->draft->revision = r->draft->compacted = r->remote.header.revision;
     status = remote_count(&r->remote, open, open, r->draft->revision, &r->all, error);
-    if (status == T4_OK)
+    /* Older releases of kine count no keys in an open-ended range, or fail on PostgreSQL. */
+    if (status == T4_OK || strstr(error->message, "invalid byte sequence") != nullptr)
         status = read_keys_from(r, '/', error);
     /* Stopping early spares kine on PostgreSQL, which refuses bounds that are not UTF-8. */
     for (unsigned i = 1; i <= 256 && status == T4_OK && r->found < r->all; i++)
@@ -111,7 +112,7 @@ read_keys(struct reading *r, struct error *error)
             status = read_keys_from(r, (uint8_t)i, error);
     if (status != T4_OK || r->found == r->all)
         return status;
-    if (r->all == 0) { /* older releases of kine */
+    if (r->all == 0) {
         progress_hold(true);
         command_warn(r->job->v,
                      "this server cannot list all its keys, so the export has only "
@@ -150,17 +151,19 @@ add_lease(struct reading *r, int64_t id, struct error *error)
 static t4_status
 read_leases(struct reading *r, struct error *error)
 {
-    struct lease_ids listed;
+    Etcdserverpb__LeaseLeasesRequest q = ETCDSERVERPB__LEASE_LEASES_REQUEST__INIT;
+    Etcdserverpb__LeaseLeasesResponse *listed;
     struct lease_record *lease;
     size_t n;
-    t4_status status = remote_leases(r->remote.client, &listed, error);
+    t4_status status = REMOTE_ASK(r->remote.client, "Lease/LeaseLeases", &q, lease_leases,
+                                  &listed, error);
 
     if (status != T4_OK && !remote_lacks_method(error))
         return status;
     error_clear(error);
-    for (uint64_t i = 0; i < listed.n; i++)
-        note_lease(r, listed.id[i]);
-    mem_free(listed.id);
+    for (size_t i = 0; status == T4_OK && i < listed->n_leases; i++)
+        note_lease(r, listed->leases[i]->id);
+    remote_free(listed);
     lease = (void *)r->leases.data;
     n = r->leases.len / sizeof *lease;
     if (n > 1)
