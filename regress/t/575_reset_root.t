@@ -5,6 +5,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import os
+import pty
 import subprocess
 import sys
 
@@ -113,9 +114,28 @@ def lost_disk():
         check("S3 after a crash, with an empty disk", reset(empty), empty, tokens)
 
 
+def slow_bucket():
+    with DirStore() as store, server(store, FAST) as instance:
+        populate(instance)
+        instance.stop()
+        store.control("latency 1000")
+        screen, terminal = pty.openpty()
+        with subprocess.Popen([instance.binary, "auth", "reset-root", "--data-dir", instance.data_dir, *instance.options,
+                               "--new-user-password-file=-"], stdin=subprocess.PIPE, stdout=terminal, stderr=terminal) as child:
+            child.stdin.write(b"password\n")
+            child.stdin.close()
+            os.close(terminal)
+            shown = b""
+            while b"\033[K" not in shown and b"Password updated" not in shown:
+                shown += os.read(screen, 4096)
+            store.control()
+        TAP.ok(b"Password updated" not in shown and child.returncode == 0, "a terminal shows progress meanwhile", shown)
+
+
 built_in_store()
 lost_certificate()
 running_elsewhere()
 running_elsewhere("--wal-sync-upload=false")
 lost_disk()
+slow_bucket()
 TAP.done()

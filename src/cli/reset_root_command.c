@@ -8,12 +8,28 @@
 #include "cli/given_store.h"
 #include "cli/output.h"
 #include "cli/password.h"
+#include "server/progress.h"
 #include "server/reset_root.h"
 #include "server/run.h"
 
 struct reset_flags {
     const char *password_file;
 };
+
+/* With an empty directory, it first restores the database from the bucket. */
+static t4_status
+reset_with_progress(const struct invocation *v, struct run_options *options,
+                    const char *password, struct error *error)
+{
+    t4_status status;
+
+    progress_begin(v->name, "the password may or may not have changed; run it again",
+                   nullptr);
+    progress_show("opening the database");
+    status = reset_root(options, slice_str(password), error);
+    progress_end();
+    return status;
+}
 
 static int
 reset(struct invocation *v)
@@ -31,7 +47,7 @@ reset(struct invocation *v)
                      : password_prompt_twice(v->pool, "root", &password, &error);
     if (status != T4_OK)
         result = complain(v, &error, EXIT_USAGE);
-    else if (reset_root(&options, slice_str(password), &error) != T4_OK)
+    else if (reset_with_progress(v, &options, password, &error) != T4_OK)
         result = complain(v, &error, EXIT_FAILED);
     else if (!PRINT_FACTS(TEXT_FACT("user", "root"), BOOL_FACT("password_updated", true)))
         puts("Password updated");
