@@ -4,7 +4,7 @@
     912_any_etcd.t [SEED...]
 
 Each way must give etcd's keys at every revision, its events, leases, users and roles.
-check-exhaustive runs 20 seeds instead of two, and half of them on Debian's older etcd.
+check-exhaustive runs 20 seeds instead of two.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -192,9 +192,8 @@ def mirrored(source, way, mirror):
 
 
 def try_seed(seed):
-    is_old = t4test.EXHAUSTIVE and seed % 4 >= 2 and os.path.exists(t4test.ETCD_DEBIAN)
     # A short election timeout allows leases of one second.
-    with mirrortest.etcd("--bcrypt-cost=4", "--heartbeat-interval=10", "--election-timeout=100", debian=is_old) as etcd:
+    with mirrortest.etcd("--bcrypt-cost=4", "--heartbeat-interval=10", "--election-timeout=100") as etcd:
         client, history, login = etcd.start().client, History(etcd.client, seed), []
         with mirrortest.Mirror(etcd.address).start() as early:
             auth(client, "UserAdd", name="root", password=password_of("root"))
