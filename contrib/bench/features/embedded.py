@@ -38,8 +38,11 @@ def libt4(r: Run) -> None:
     """20,000 keys of 200 bytes"""
     n = r.count(20000)
     for language, program in build(r).items():
-        for job in "transactions", "gets", "iterate":
-            def measure() -> None:
-                r.now.cpu_ms = float(r.execute(["env", "T4_PLUGIN_DIR=%s/plugins" % bench.BUILD, *program, job, str(n)]))
+        def measure(job: str) -> None:
+            r.now.cpu_ms = float(r.execute(["env", "T4_PLUGIN_DIR=%s/plugins" % bench.BUILD, *program, job, str(n)]))
 
-            r.row(job, language, None, measure)
+        for job in "transactions", "gets":
+            r.row(job, language, None, lambda: measure(job))
+        with r.reading():
+            for job in ("list",) if language == "Go" else ("list", "iterate"):  # Go has no iterator
+                r.row(job, language, None, lambda: measure(job))

@@ -36,12 +36,16 @@ def b64(text: str) -> str:
 
 
 def list_keys(r: Run, s: Subject) -> None:
-    r.command(s, "get --prefix /k/", "list")
-    r.grpc(s, "list", "KV/Range", [{"key": b"/k/", "range_end": b"/k0"}])
-    r.gateway(s, "list", "kv/range", key=b64("/k/"), range_end=b64("/k0"))
-    if s.is_t4:
-        r.pages(s, "list", "keys?prefix=/k/&limit=10000")
-        r.pages(s, "list in default pages", "keys?prefix=/k/")
+    s.calls("Maintenance/Defragment", [{}])  # otherwise only the smaller size would be read from the memtable
+    with r.reading():
+        r.command(s, "get --prefix /k/", "list")
+        r.grpc(s, "list", "KV/Range", [{"key": b"/k/", "range_end": b"/k0"}])
+        r.gateway(s, "list", "kv/range", key=b64("/k/"), range_end=b64("/k0"))
+        if s.is_t4:
+            r.pages(s, "list", "keys?prefix=/k/&limit=10000")
+            r.pages(s, "list in default pages", "keys?prefix=/k/")
+            r.rest(s, "folders", "GET", "keys?prefix=/&delimiter=/")
+            r.pages(s, "search without a hit", "keys?prefix=/k/&match=nothing")
 
 
 @group
@@ -56,8 +60,6 @@ def keys(r: Run) -> None:
         r.command(s, "snapshot save %s.db" % ("t4" if s.is_t4 else "etcd"), "snapshot save")
         if s.is_t4:
             r.command(s, "get --prefix /k/ --at=%d" % (s.revision() - 1), "get --prefix --at")
-            r.rest(s, "folders", "GET", "keys?prefix=/&delimiter=/")
-            r.rest(s, "search without a hit", "GET", "keys?prefix=/k/&match=nothing")
             r.rest(s, "contents", "GET", "contents")
             for words in "get --prefix /k/ --decode", "inspect list /k/", "status", "doctor", "usage keys", "export all.ndjson":
                 r.command(s, words)
@@ -118,13 +120,17 @@ def read_past(r: Run, s: Subject, key: str) -> None:
     middle = last // 2
     for words in "log", "log /quiet", "activity", "restore list":
         r.command(s, words)
-    r.command(s, "log --limit=0", "revisions")
-    r.pages(s, "revisions", "revisions?limit=100")
-    r.pages(s, "revisions without routine ones", "revisions?limit=1000&skip_routine=true")
-    r.command(s, "inspect history " + key, "history")
-    r.pages(s, "history", "history/%s?limit=100" % key)
-    r.command(s, "branch diff main@%d main@%d" % (middle, last), "diff")
-    r.pages(s, "diff", "diff?from=%d&to=%d" % (middle, last))
+    with r.reading():
+        r.command(s, "inspect history " + key, "versions without their authors")
+        # The command asks for pages of 10,000 too.
+        for job, words, path in [
+                ("revisions", "log --limit=0", "revisions?"),
+                ("revisions without routine ones", "log --limit=0 --skip-routine", "revisions?skip_routine=true&"),
+                ("history", "log --limit=0 " + key, "history/%s?" % key),
+                ("diff", "branch diff main@%d main@%d" % (middle, last), "diff?from=%d&to=%d&" % (middle, last))]:
+            r.command(s, words, job)
+            r.pages(s, job, path + "limit=10000")
+            r.pages(s, job + " in pages of 100", path + "limit=100")
     r.command(s, "get %s --at=%d" % (key, middle), "get --at")
     r.command(s, "undo --since=%d --dry-run" % middle, "undo --since --dry-run")
     r.command(s, "restore --to=%d --in-place --prefix=/h/ --dry-run" % middle, "restore --prefix --dry-run")
@@ -137,12 +143,14 @@ def history(r: Run) -> None:
     for s in r.both():
         s.puts([("/quiet", "x"), *(("/h/%08d" % (i % (n // 2)), r.value(i)) for i in range(n))])
         s.puts([("/h/last", "the-end")])
-        r.command(s, "watch --prefix /h/ --rev=2", "watch", until=b"the-end")
         request = {"create_request": {"key": b64("/h/"), "range_end": b64("/h0"), "start_revision": 2}}
-        r.row("watch", s.named("gateway"), s, lambda: s.stream("POST", "/v3/watch", request, b'"kv"', n))
+        with r.reading():
+            r.command(s, "watch --prefix /h/ --rev=2", "watch", until=b"the-end")
+            r.row("watch", s.named("gateway"), s, lambda: s.stream("POST", "/v3/watch", request, b'"kv"', n))
+            if s.is_t4:
+                r.row("watch", "REST", s, lambda: s.stream("GET", "/t4/v1/watch?prefix=/h/&from_rev=2", None, b"event: put", n))
         if not s.is_t4:
             continue
-        r.row("watch", "REST", s, lambda: s.stream("GET", "/t4/v1/watch?prefix=/h/&from_rev=2", None, b"event: put", n))
         read_past(r, s, "/h/00000001")
         r.command(s, "export all.ndjson")
         for words in "verify", "verify --deep", "gc --dry-run", "recover":
@@ -150,12 +158,14 @@ def history(r: Run) -> None:
         r.offline("restore --to=%d --data-dir=copy" % (n // 2), "restore into a new directory", s)
         r.command(s, "restore --to=%d --in-place" % (n // 2), "restore --in-place")
         r.command(s, "forget --before=now --yes")
+        s.server.stop()
+        r.offline("store move --to=file://%s/moved" % r.folder, "store move", s)
 
 
 @group
 def versions(r: Run) -> None:
     """one key with 10,000 versions"""
-    n, s = r.count(10000), r.t4()
+    n, s = r.count(10000), r.t4("--wal-sync-upload=false")
     s.puts([("/quiet", "x"), *(("/h/one", r.value(i)) for i in range(n))])
     read_past(r, s, "/h/one")
     r.grpc(s, "1,000 gets of an old version", "KV/Range", [{"key": b"/h/one", "revision": 5}] * 1000)
@@ -185,12 +195,13 @@ def leases(r: Run) -> None:
     ids = range(1, r.count(5000) + 1)
     for s in r.both():
         r.grpc(s, "grant", "Lease/LeaseGrant", ({"TTL": 3600, "ID": i} for i in ids))
-        r.command(s, "lease list", "list")
-        r.gateway(s, "list", "lease/leases")
+        with r.reading():
+            r.command(s, "lease list", "list")
+            r.gateway(s, "list", "lease/leases")
         s.fill(r.numbered("/on/", len(ids)), lease=1)
         r.command(s, "lease timetolive 1 --keys")
         if s.is_t4:
-            r.pages(s, "list", "leases?limit=100")
+            r.pages(s, "list with times and keys", "leases?limit=100")
             r.rest(s, "200 renewals", "POST", "leases/1:keepalive", times=200)
         r.command(s, "lease revoke 1")
         r.grpc(s, "revoke the others", "Lease/LeaseRevoke", ({"ID": i} for i in ids[1:]))
@@ -212,6 +223,10 @@ def auth(r: Run) -> None:
     s.headers["Authorization"] = "Bearer " + s.client.token
     r.grpc(s, "grants to one role", "Auth/RoleGrantPermission",
            ({"name": "r0", "perm": {"key": b"/v/%d" % i}} for i in range(n)), 8)
+    r.grpc(s, "revocations from one role", "Auth/RoleRevokePermission", ({"role": "r0", "key": b"/v/%d" % i} for i in range(n)), 8)
+    r.row("a quota for each role", "REST", s, lambda: [s.http("PUT", "quotas/roles/r%d" % i, {"leases": 10}) for i in range(n)])
+    for words in "quota list", "usage list":
+        r.command(s, words + " --user=root:password", words)
     for kind in "user", "role":
         r.command(s, kind + " list --user=root:password", kind + " list")
         r.pages(s, kind + " list", kind + "s")
@@ -271,14 +286,17 @@ def fleet(r: Run) -> None:
     r.row("a put in each", "REST", s, lambda: [s.http("PUT", "/db/d%d/t4/v1/keys/a" % i, "b") for i in range(n)])
     backup = "file://%s/backup" % r.folder
     r.command(s, "backup save " + backup, "backup save")
+    r.command(s, "backup save " + backup, "backup save without a change")
     r.offline("backup verify " + backup, "backup verify")
+    r.offline("backup restore %s --object-store=file://%s/restored" % (backup, r.folder), "backup restore")
     s.slow_down()
     for words in "database list", "status", "doctor":
         r.command(s, words).is_urgent = True
     r.pages(s, "database list", "databases?limit=100").is_urgent = True
-    r.offline("recover", store_of=s).is_urgent = True
     for words in "create copy --no-auth --template=d1", "sleep d1", "wake d1", "drop d2":
         r.command(s, "database " + words)
+    s.server.kill()  # its requests would count as the command's
+    r.offline("recover", store_of=s).is_urgent = True
 
 
 @group
@@ -290,8 +308,11 @@ def cluster(r: Run) -> None:
         list_keys(r, s)
         for words in "member list", "snapshot save %s.db" % s.server.port, "del --prefix /k/":
             r.command(s, words, re.sub(r" \d+\.db", "", words))
-        for words in ("log --limit=0", "branch fork b", "doctor") if s.is_t4 else ():
-            r.command(s, words)
+        if s.is_t4:
+            for words in "log --limit=0", "branch fork b", "doctor":
+                r.command(s, words)
+            s.calls("Lease/LeaseGrant", [{"TTL": 3600}] * r.count(1000))
+            r.pages(s, "leases", "leases?limit=100")
 
 
 @group
@@ -331,6 +352,20 @@ def lua(r: Run) -> None:
             worker.result()
 
     r.row("a job for each waiting call", "gRPC", s, serve_workers)
+
+
+@group
+def deployments(r: Run) -> None:
+    """20 modules with 10 functions each"""
+    n, s = r.count(20), r.t4()
+    (r.folder / "modules").mkdir()
+    for version, job in enumerate(["load", "load again"]):
+        for i in range(n):
+            r.file("modules/m%d.lua" % i, "#!t4 lua name=m%d\n" % i + "".join(
+                "function f%d() return %d end\n" % (k, version) for k in range(10)))
+        r.command(s, "script load modules", job)
+    for words in "list", "log", "rollback --load=last":
+        r.command(s, "script " + words)
 
 
 group(embedded.libt4)

@@ -57,6 +57,15 @@ gets(t4_db *db, int n)
 }
 
 static void
+list(t4_db *db)
+{
+    t4_result *result;
+
+    must(t4_range(db, t4_text("/k/"), t4_text("/k0"), NULL, &result, &error));
+    t4_free(result);
+}
+
+static void
 iterate(t4_db *db)
 {
     t4_iterator *it;
@@ -81,6 +90,8 @@ main(int, char **argv)
         transactions(db, n);
     else if (strcmp(argv[1], "gets") == 0)
         gets(db, n);
+    else if (strcmp(argv[1], "list") == 0)
+        list(db);
     else
         iterate(db);
     printf("%f\n", 1000.0 * (double)(clock() - began) / CLOCKS_PER_SEC);

@@ -17,6 +17,8 @@ with t4.open("python-data") as db:
     elif job == "gets":
         for i in range(n):
             db.get(b"/k/%08d" % i)
+    elif job == "list":
+        list(db.range(prefix="/k/"))
     else:
         for _ in db.range(prefix="/k/"):
             pass

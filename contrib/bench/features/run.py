@@ -32,6 +32,7 @@ import t4test
 from etcdclient import Client, grpc
 
 LATENCY_MS = 25
+REPEATS, ENOUGH_MS = 5, 200  # a job that changes nothing runs this often, or until it has used this much
 PATIENCE = 600  # seconds for one request or command
 Pairs = Iterable[tuple[str, str]]
 
@@ -146,7 +147,7 @@ class Run(contextlib.ExitStack):
         self.rows: Rows = {}
         self.failures: list[str] = []
         self.stores: list[storetest.Store] = []
-        self.items, self.now, self.child = 0, Figures(), 0
+        self.items, self.now, self.child, self.repeats = 0, Figures(), 0, 1
 
     # ---- data
 
@@ -184,11 +185,11 @@ class Run(contextlib.ExitStack):
         return self.subject([self.enter_context(fleet)], [fleet.store])
 
     def both(self, *options: str) -> Iterator[Subject]:
-        """Yields t4, and then etcd if it has been built."""
-        yield (subject := self.t4(*options))
+        """Yields t4, and then etcd if it has been built. Both answer a write once it is on their disk."""
+        yield (subject := self.t4("--wal-sync-upload=false", *options))
         subject.server.kill()
-        if etcd := t4test.reference(options):
-            yield self.subject([self.enter_context(etcd).start()], [])
+        if t4test.Etcd.find():
+            yield self.subject([(etcd := self.enter_context(bench.Etcd(options))).start()], [])
             etcd.kill()
 
     def clusters(self) -> Iterator[Subject]:
@@ -200,7 +201,7 @@ class Run(contextlib.ExitStack):
         yield self.subject(cluster.settle()[::-1], [server.store for server in servers])
         t4test.kill_together(servers)
         if t4test.Etcd.find():
-            servers = setups.EtcdCluster("--unsafe-no-fsync").settle()
+            servers = setups.EtcdCluster().settle()
             yield self.subject([self.enter_context(server) for server in servers[::-1]], [])
 
     # ---- commands
@@ -246,7 +247,23 @@ class Run(contextlib.ExitStack):
     def requests(self) -> tuple[int, int]:
         return sum(len(store.requests()) for store in self.stores), sum(store.rounds() for store in self.stores)
 
+    @contextlib.contextmanager
+    def reading(self) -> Iterator[None]:
+        """The rows within change nothing, so a short one can be repeated to get above the noise."""
+        self.repeats = REPEATS
+        yield
+        self.repeats = 1
+
     def row(self, job: str, interface: str, s: Subject | None, work: Callable[[], object]) -> Figures:
+        runs: list[Figures] = []
+        while len(runs) < self.repeats and sum(run.cpu_ms for run in runs) < ENOUGH_MS:
+            if not self.attempt("%s, %s" % (job, interface), lambda: runs.append(self.measure(s, work))):
+                return Figures()
+        median = self.rows[job, interface] = sorted(runs, key=lambda run: run.cpu_ms)[len(runs) // 2]
+        median.memory_mb = runs[0].memory_mb  # later runs reuse it
+        return median
+
+    def measure(self, s: Subject | None, work: Callable[[], object]) -> Figures:
         def memory() -> float:
             return sum(map(anonymous_mb, [*pids, self.child]))
 
@@ -260,10 +277,11 @@ class Run(contextlib.ExitStack):
         now = self.now = Figures(items=self.items)
         base, before, began = memory(), self.requests(), {pid: setups.process_seconds(pid) for pid in pids}
         (sampler := threading.Thread(target=sample, daemon=True)).start()
-        if self.attempt("%s, %s" % (job, interface), work):
-            self.rows[job, interface] = now
-        done.set()
-        sampler.join()
+        try:
+            work()
+        finally:
+            done.set()
+            sampler.join()
         now.server_ms = 1000 * sum(setups.process_seconds(pid) - began.get(pid, 0) for pid in (s.pids() if s else []))
         now.cpu_ms += now.server_ms
         now.requests, now.rounds = (after - earlier for after, earlier in zip(self.requests(), before))
