@@ -76,6 +76,9 @@ void dir_leave(struct t4_store *s, int lock);
  */
 t4_status dir_read_info(const struct t4_store *s, struct t4_call *call, int fd,
                         struct t4_slice key, struct t4_object_info *info);
+/* Does the open file hold exactly the body of this put? */
+bool dir_has_body(struct t4_store *s, struct t4_call *call, int fd,
+                  const struct t4_put *put);
 t4_status dir_get(struct t4_store *s, struct t4_call *call, struct t4_slice key,
                   uint64_t offset, uint64_t length, t4_sink_fn *sink, void *arg,
                   struct t4_object_info *info);

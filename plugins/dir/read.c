@@ -5,7 +5,7 @@
  * name.  So an open file is exactly one version of the object, whatever happens to the
  * name.
  *
- * Entry points: dir_get(), dir_head(), dir_read_info().  Runs on: any thread.
+ * Entry points: dir_get(), dir_head(), dir_read_info(), dir_has_body().  Runs on: any thread.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -136,6 +136,28 @@ send_range(struct t4_store *s, struct t4_call *call, struct t4_slice key, int fd
     }
     s->host->free(s->host, piece);
     return st;
+}
+
+static t4_status
+strike_off(void *arg, struct t4_slice part)
+{
+    struct t4_slice *rest = arg;
+
+    if (memcmp(rest->data, part.data, part.len) != 0)
+        return T4_E_PRECONDITION;
+    *rest = (struct t4_slice){rest->data + part.len, rest->len - part.len};
+    return T4_OK;
+}
+
+bool
+dir_has_body(struct t4_store *s, struct t4_call *call, int fd, const struct t4_put *put)
+{
+    struct t4_object_info info = {.size = sizeof info};
+    struct t4_slice rest = put->body;
+
+    return dir_read_info(s, call, fd, put->key, &info) == T4_OK &&
+           info.length == rest.len && rest.len > 0 &&
+           send_range(s, call, put->key, fd, 0, rest.len, strike_off, &rest) == T4_OK;
 }
 
 t4_status

@@ -6,6 +6,9 @@
  * then are the folders synced, and only then is the put answered.  An error before the
  * file has its name certainly means no effect; a later error means UNKNOWN.
  *
+ * An archive that has the same bytes as a segment shares that one's file: its temporary file
+ * is a link, and nothing is written.
+ *
  * A temporary file is locked as long as its writer lives, so any process may remove one
  * that is not locked.  If link() has given it a name, its writer may have died before the
  * sync of the folders.  A copier would take that object for stored, so whoever removes the
@@ -38,6 +41,7 @@
 #define SLASH ',' /* in a temporary file's name; no key's path has it */
 #define PIECE ((size_t)1 << 20)
 #define TRIES 100
+#define SLOT_DIGITS 20
 
 static const struct t4_slice no_key;
 
@@ -148,25 +152,37 @@ folders_length(const char *path)
     return length;
 }
 
-/*
- * Creates and locks a new file; returns -1 and errno on failure.  `name` is its path
- * below the root.
- */
+/* `name` becomes a path below the root. */
+static void
+name_temporary(struct t4_store *s, const char *path, char name[TEMPORARY_BYTES])
+{
+    size_t n = (size_t)snprintf(name, TEMPORARY_BYTES, TEMPORARY "/");
+    uint8_t random[12];
+
+    s->host->random(random, sizeof random);
+    for (size_t k = 0; k < sizeof random; k++)
+        n += (size_t)snprintf(name + n, TEMPORARY_BYTES - n, "%02x", random[k]);
+    snprintf(name + n, TEMPORARY_BYTES - n, "/%.*s", folders_length(path), path);
+    replace_all(name + n, '/', SLASH);
+}
+
+/* 0 if that is unknown. */
+static nlink_t
+count_links(int fd)
+{
+    struct stat st;
+
+    return fstat(fd, &st) == 0 ? st.st_nlink : 0;
+}
+
+/* Creates and locks a new file; returns -1 and errno on failure. */
 static int
 open_temporary(struct t4_store *s, const char *path, char name[TEMPORARY_BYTES])
 {
     for (int i = 0; i < TRIES; i++) {
-        uint8_t random[12];
-        struct stat st;
-        size_t n;
         int fd;
 
-        s->host->random(random, sizeof random);
-        n = (size_t)snprintf(name, TEMPORARY_BYTES, TEMPORARY "/");
-        for (size_t k = 0; k < sizeof random; k++)
-            n += (size_t)snprintf(name + n, TEMPORARY_BYTES - n, "%02x", random[k]);
-        snprintf(name + n, TEMPORARY_BYTES - n, "/%.*s", folders_length(path), path);
-        replace_all(name + n, '/', SLASH);
+        name_temporary(s, path, name);
         fd = openat(s->fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
         if (fd < 0 && errno == ENOENT && mkdirat(s->fd, TEMPORARY, 0700) == 0) {
             leave_to_owner(s->fd, TEMPORARY);
@@ -178,12 +194,51 @@ open_temporary(struct t4_store *s, const char *path, char name[TEMPORARY_BYTES])
         /*
          * dir_sweep() of another thread may have removed the file before it was locked.
          */
-        if (flock(fd, LOCK_EX | LOCK_NB) == 0 && fstat(fd, &st) == 0 && st.st_nlink > 0)
+        if (flock(fd, LOCK_EX | LOCK_NB) == 0 && count_links(fd) > 0)
             return fd;
         unlinkat(s->fd, name, 0);
         close(fd);
     }
     errno = EAGAIN;
+    return -1;
+}
+
+/* The archive log/N-N may have the same bytes as the segment wal/N beside it. */
+static bool
+find_twin(const char *path, char twin[DIR_MAX_NAME])
+{
+    size_t n = strlen(path), tail = strlen("log+/-") + 2 * SLOT_DIGITS;
+
+    if (n < tail || strncmp(path + n - tail, "log+/", strlen("log+/")) != 0)
+        return false;
+    snprintf(twin, DIR_MAX_NAME, "%.*swal+/%s", (int)(n - tail), path,
+             path + n - SLOT_DIGITS);
+    return true;
+}
+
+/* Like open_temporary() and fill(), but with a file that has the body already; or returns -1. */
+static int
+share_twin(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
+           const char *path, char name[TEMPORARY_BYTES])
+{
+    char twin[DIR_MAX_NAME];
+    int fd = find_twin(path, twin)
+                 ? openat(s->fd, twin, O_RDWR | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
+                 : -1;
+
+    if (fd < 0)
+        return -1;
+    if (dir_has_body(s, call, fd, put) && flock(fd, LOCK_EX | LOCK_NB) == 0) {
+        nlink_t before = count_links(fd);
+
+        name_temporary(s, path, name);
+        /* The count shows that nobody has replaced the twin since we opened it. */
+        if (linkat(s->fd, twin, s->fd, name, 0) == 0 && before > 0 &&
+            count_links(fd) > before)
+            return fd;
+        unlinkat(s->fd, name, 0);
+    }
+    close(fd);
     return -1;
 }
 
@@ -322,30 +377,24 @@ check_match(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
     return T4_OK;
 }
 
-/*
- * Over NFS, link() may succeed although its answer is lost.  The repeated call then finds
- * that the name exists, with this very file.
- */
-static bool
-is_linked(int fd)
-{
-    struct stat st;
-
-    return fstat(fd, &st) == 0 && st.st_nlink == 2;
-}
-
 /* Gives the file its name; returns 0 or errno.  ENOENT: a folder has disappeared. */
 static int
 give_name(struct t4_store *s, const struct t4_put *put, int fd, const char *temporary,
           const char *path)
 {
+    nlink_t before = count_links(fd);
+
     if (put->condition != T4_PUT_IF_ABSENT)
         return renameat(s->fd, temporary, s->fd, path) == 0 ? 0 : errno;
     if (linkat(s->fd, temporary, s->fd, path, 0) == 0)
         return 0;
     if (errno != EEXIST)
         return errno;
-    return is_linked(fd) ? 0 : EEXIST;
+    /*
+     * Over NFS, link() may succeed although its answer is lost.  The repeated call then finds
+     * that the name exists, with this very file.
+     */
+    return before > 0 && count_links(fd) > before ? 0 : EEXIST;
 }
 
 static t4_status
@@ -396,7 +445,9 @@ dir_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
         return s->host->fail(call, T4_E_INVALID, "a key has 1 to 1024 bytes", NULL, NULL);
     if (put->condition > T4_PUT_IF_MATCH)
         return s->host->fail(call, T4_E_UNSUPPORTED, "unknown condition", NULL, NULL);
-    fd = open_temporary(s, path, temporary);
+    fd = share_twin(s, call, put, path, temporary);
+    if (fd < 0 && (fd = open_temporary(s, path, temporary)) >= 0)
+        st = fill(s, call, put, fd); /* (1) */
     if (fd < 0) {
         number = errno;
         st = dir_check_root(s, call);
@@ -404,7 +455,6 @@ dir_put(struct t4_store *s, struct t4_call *call, const struct t4_put *put,
                            : dir_fail(s, call, number, T4_E_UNAVAILABLE,
                                       "create a temporary file", no_key);
     }
-    st = fill(s, call, put, fd); /* (1) */
     if (st == T4_OK)
         st = publish(s, call, put, fd, temporary, path);
     /* A writer that repeats a put takes its own object for stored, so a refusal syncs too. */

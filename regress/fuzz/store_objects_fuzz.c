@@ -84,11 +84,18 @@ archives(struct t4_slice object)
 {
     struct buffer again = {0};
     struct archive a, b;
-    t4_status status = archive_decode(object, &a);
+    t4_status status = archive_decode(
+        slice_str("log/00000000000000000007-00000000000000000007"), object, &a);
 
     if (status != T4_OK) {
         if (status != T4_E_CORRUPT && status != T4_E_UNSUPPORTED)
             stop_at("an archive is refused in another way");
+        return;
+    }
+    if (a.is_bare) {
+        if (a.n != 1 || a.slot->offset != 0 || a.slot->length != object.len)
+            stop_at("a bare archive is more or less than its segment");
+        archive_free(&a);
         return;
     }
     b = (struct archive){

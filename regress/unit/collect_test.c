@@ -196,7 +196,8 @@ add_archived(json_t *garbage, json_t *all, const struct manifest_object *m,
              const char *archive, uint64_t first, uint64_t last)
 {
     struct archive a = {0};
-    bool is_whole = archive_decode(store_get(store, archive), &a) == T4_OK,
+    bool is_whole =
+             archive_decode(slice_str(archive), store_get(store, archive), &a) == T4_OK,
          has_raw = false;
     char key[SLOT_KEY_BYTES];
 
@@ -471,7 +472,7 @@ do_harm(const char *key, enum harm harm)
         store_put(store, key, slice_str("?"));
     if (harm <= DAMAGED)
         return;
-    assert_int_equal(archive_decode(old, &a), T4_OK);
+    assert_int_equal(archive_decode(slice_str(key), old, &a), T4_OK);
     other.cluster_id = a.cluster_id + (harm == OF_OTHER_CLUSTER);
     other.lineage = a.lineage + (harm == OF_OTHER_LINEAGE);
     other.begin = a.begin;

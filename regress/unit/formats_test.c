@@ -146,6 +146,7 @@ archives(void **state)
                                 .first_revision = REVISION};
     struct buffer fence = formats_bytes("fence"), segment = formats_bytes("data-segment"),
                   object = {0};
+    struct t4_slice key = slice_str("log/00000000000000000000-00000000000000000001");
 
     (void)state;
     sha256(buffer_slice(&fence), skipped.hash);
@@ -157,12 +158,24 @@ archives(void **state)
     archive_add_skipped(&a, &skipped);
     archive_add_segment(&object, &a, &kept, buffer_slice(&segment));
     archive_end(&object, &a);
-    assert_int_equal(archive_decode(buffer_slice(&object), &again), T4_OK);
+    assert_int_equal(archive_decode(key, buffer_slice(&object), &again), T4_OK);
     archive_free(&again);
     object.data[8] ^= 4; /* in the number of the format */
-    assert_int_equal(archive_decode(buffer_slice(&object), &again), T4_E_CORRUPT);
+    assert_int_equal(archive_decode(key, buffer_slice(&object), &again), T4_E_CORRUPT);
     object.data[8] ^= 4;
     formats_same(&object, "archive");
+
+    /* The segment alone is an archive too, but only under the key of one slot. */
+    assert_int_equal(archive_decode(key, buffer_slice(&segment), &again), T4_E_CORRUPT);
+    key = slice_str("log/00000000000000000001-00000000000000000001");
+    assert_int_equal(archive_decode(key, buffer_slice(&fence), &again), T4_E_CORRUPT);
+    assert_int_equal(archive_decode(key, buffer_slice(&segment), &again), T4_OK);
+    a.begin = (struct chain_floor){.next_slot = 1, .term = TERM, .last_index = INDEX - 1};
+    assert_memory_equal(&again.begin, &a.begin, sizeof a.begin);
+    assert_memory_equal(&again.end, &a.end, sizeof a.end);
+    archive_free(&again);
+    segment.data[8] ^= 4;
+    assert_int_equal(archive_decode(key, buffer_slice(&segment), &again), T4_E_CORRUPT);
     archive_free(&a);
     buffer_free(&fence);
     buffer_free(&segment);

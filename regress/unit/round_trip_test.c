@@ -433,7 +433,7 @@ archive(void)
 {
     struct archive *a = SOME(struct archive), made, got;
 
-    UNSENT(a->capacity);
+    UNSENT(a->capacity), UNSENT(a->is_bare), UNSENT(a->joined);
     a->slot = MANY(struct archive_slot, a->n = EACH_OF(1, 4));
     a->end.next_slot = a->begin.next_slot + a->n;
     memcpy(a->end.hash, a->slot[a->n - 1].hash, HASH_BYTES);
@@ -452,7 +452,7 @@ archive(void)
         }
     }
     archive_end(&wire, &made);
-    OK(archive_decode(WIRE, &got));
+    OK(archive_decode(slice_str(""), WIRE, &got));
     SAME(a, &got);
     archive_free(&made);
     archive_free(&got);

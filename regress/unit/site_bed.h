@@ -587,7 +587,7 @@ db_restore(struct db *d)
 static inline void
 db_archive(struct db *d)
 {
-    struct archive a = {d->m.cluster_id, d->m.lineage, d->m.floor, d->end, NULL, 0, 0};
+    struct archive a = {d->m.cluster_id, d->m.lineage, d->m.floor, .end = d->end};
     struct buffer bytes = {0};
     char key[ARCHIVE_KEY_BYTES];
 

@@ -22,6 +22,7 @@
   make.py T4 stopped    makes stopped6.tar.xz: a data directory whose last entry was too large for t4 0.6.0, without its engine
   make.py T4 halted     makes halted6.tar.xz: the same for three members
   make.py T4 large      makes large7.tar.xz: a store with a segment of format 2
+  make.py T4 bare       makes bare7.tar.xz: a store with a bare archive, whose segment is skimmed
   make.py T4 forwarded  makes forwarded7.tar.xz: the store of a stopped cluster, with entries of format 3
   make.py T4 accounts   makes accounts7.tar.xz: a re-seeded store with a signing key, and a branch with inherited users
   make.py T4 merged     makes merged7.tar.xz: a store with an undone merge, and one that wrote no revision
@@ -42,9 +43,11 @@ import io
 import json
 import lzma
 import os
+import random
 import re
 import shutil
 import struct
+import subprocess
 import sys
 import tarfile
 import time
@@ -496,6 +499,22 @@ def make_large(name):
         pack(name, {"store": store.path}, {})
 
 
+def make_bare(name):
+    """The value looks random, but xz finds its repeats, which are too short for zstd."""
+    chance = random.Random(1)
+    words = [chance.randbytes(4) for _ in range(2048)]
+    with DirStore() as store, t4test.T4([NAME, "--object-store=" + store.plain_url]) as server:
+        client = Client(server.start().address)
+        client.put(b"first", b"shares an archive with the fence")
+        client.put(b"large", b"".join(chance.choices(words, k=80 << 10)))
+        for number in range(70):
+            client.put(b"small", b"%d" % number)
+        assert until(lambda: metric(server, "t4_checkpoint_archives_total") >= 3)
+        server.stop()
+        subprocess.run([server.binary, "gc", "--object-store=" + store.plain_url], check=True)
+        pack(name, {"store": store.path}, {})
+
+
 def make_loads(name):
     with DirStore() as store, t4test.T4([NAME, "--object-store=" + store.plain_url, "--checkpoint-interval=1s", *PATIENT], century_ahead(store)) as server:
         scripts = Scripts(start(server).address)
@@ -518,7 +537,7 @@ def main():
               "sorted4": make_bucket, "fleet4": make_fleet, "voters5": make_voters, "outside6": make_outside,
               "stopped6": make_stopped, "halted6": make_halted, "large7": make_large, "unrecorded3": make_unrecorded,
               "forwarded7": make_forwarded, "accounts7": make_accounts, "merged7": make_merged, "probes7": make_probes,
-              "loads7": make_loads,
+              "loads7": make_loads, "bare7": make_bare,
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():

@@ -182,7 +182,8 @@ look_at_archive(struct object_store *s, const struct listing *l, struct newest *
 
     archive_key(key, l->archive_first, l->archive_last);
     status = get(s, key, ARCHIVE_OBJECT_MAX, &object, error);
-    if (status == T4_OK && (status = archive_decode(buffer_slice(&object), &a)) != T4_OK)
+    if (status == T4_OK &&
+        (status = archive_decode(slice_str(key), buffer_slice(&object), &a)) != T4_OK)
         status = damaged(key, status, error);
     if (status == T4_OK) {
         const struct archive_slot *last = &a.slot[a.n - 1]; /* always a segment */

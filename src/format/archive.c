@@ -18,6 +18,10 @@
  * follow each other from 88 to x.  The last line is a segment, and its hash is that of
  * the place after it.  The checksum is right.
  *
+ * From data format 7 on, an object under the key of a single slot may instead be a data segment
+ * (segment.c).  The place before it has that segment's term, its predecessor's hash, and the index
+ * before its first.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "format/archive.h"
@@ -27,6 +31,7 @@
 
 #include "base/crc32c.h"
 #include "base/memory.h"
+#include "format/codec/codec.h"
 
 #define FORMAT 1
 #define HEAD_BYTES 88u
@@ -114,6 +119,50 @@ archive_end(struct buffer *out, const struct archive *a)
     buffer_append_u32(out, crc32c(0, out->data, out->len));
 }
 
+void
+archive_join(struct archive *a, const struct archive *next)
+{
+    for (size_t i = 0; i < next->n; i++)
+        add_line(a, &next->slot[i]);
+    a->end = next->end;
+    a->joined++;
+}
+
+/* --- bare archives ------------------------------------------------------------------ */
+
+bool
+archive_can_be_bare(const struct chain_floor *begin, const struct segment *s)
+{
+    return !s->fence && s->term == begin->term && s->first_index == begin->last_index + 1;
+}
+
+static t4_status
+decode_bare(struct t4_slice key, struct t4_slice object, struct archive *a)
+{
+    struct archive_slot line = {.length = object.len};
+    struct segment s;
+    uint64_t last;
+    t4_status status = segment_decode(object, &s);
+
+    if (status != T4_OK)
+        return status;
+    if (s.fence || !archive_key_parse(key, &line.slot, &last) || last != line.slot)
+        return T4_E_CORRUPT;
+    line.term = s.term;
+    line.first_index = s.first_index;
+    sha256(object, line.hash);
+    *a = (struct archive){
+        .cluster_id = s.cluster_id,
+        .lineage = s.lineage,
+        .begin = {.next_slot = last, .term = s.term, .last_index = s.first_index - 1},
+        .end = {.next_slot = last + 1, .term = s.term, .last_index = s.last_index},
+        .is_bare = true};
+    memcpy(a->begin.hash, s.previous, HASH_BYTES);
+    memcpy(a->end.hash, line.hash, HASH_BYTES);
+    add_line(a, &line);
+    return T4_OK;
+}
+
 /* --- decoding ----------------------------------------------------------------------- */
 
 static struct chain_floor
@@ -175,7 +224,7 @@ read_lines(struct byte_reader *r, struct archive *a, uint64_t lines, uint64_t in
 }
 
 t4_status
-archive_decode(struct t4_slice object, struct archive *a)
+archive_decode(struct t4_slice key, struct t4_slice object, struct archive *a)
 {
     struct byte_reader r = reader_of(object), tail, lines;
     struct t4_slice bytes = reader_bytes(&r, sizeof magic);
@@ -184,11 +233,13 @@ archive_decode(struct t4_slice object, struct archive *a)
 
     *a = (struct archive){.cluster_id = reader_u64(&r), .lineage = reader_u64(&r)};
     a->begin = read_place(&r);
-    if (r.bad || memcmp(bytes.data, magic, sizeof magic) != 0 || format == 0)
+    if (r.bad || format == 0)
         return T4_E_CORRUPT;
     /* Every format ends with this checksum, so a flipped bit cannot pass for a newer one. */
     if (crc32c(0, object.data, object.len - 4) != get_u32le(object.data + object.len - 4))
         return T4_E_CORRUPT;
+    if (memcmp(bytes.data, magic, sizeof magic) != 0)
+        return decode_bare(key, object, a);
     if (format > FORMAT)
         return T4_E_UNSUPPORTED;
     if (zero != 0 || reader_left(&r) < TAIL_BYTES)
@@ -209,6 +260,16 @@ archive_decode(struct t4_slice object, struct archive *a)
         return T4_E_CORRUPT;
     }
     return T4_OK;
+}
+
+bool
+archive_has_its_hashes(const struct archive *a, struct t4_slice object)
+{
+    for (const struct archive_slot *s = a->slot; !a->is_bare && s < a->slot + a->n; s++)
+        if (!s->skipped &&
+            !sha256_is(slice_of(object.data + s->offset, s->length), s->hash))
+            return false;
+    return true;
 }
 
 void

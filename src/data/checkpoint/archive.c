@@ -161,7 +161,7 @@ archive_up_to(struct checkpointer *c, uint64_t index, struct error *error)
         collector_add_slots(&c->collector, &a);
         archive_note_floor(c);
         if (c->options.metrics != NULL) {
-            metric_add(c->options.metrics, METRIC_CHECKPOINT_ARCHIVES, 1);
+            metric_add(c->options.metrics, METRIC_CHECKPOINT_ARCHIVES, 1 + a.joined);
             metric_add(c->options.metrics, METRIC_CHECKPOINT_UPLOADED, (int64_t)bytes);
         }
     }

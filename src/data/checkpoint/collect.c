@@ -580,7 +580,8 @@ doom_held(struct collector *g, struct slots *s, const char *key, struct buffer *
             return T4_OK;
         }
     status = objectlog_fetch(g->log, key, ARCHIVE_OBJECT_MAX, object, error);
-    if (status == T4_OK && archive_decode(buffer_slice(object), &a) != T4_OK) {
+    if (status == T4_OK &&
+        archive_decode(slice_str(key), buffer_slice(object), &a) != T4_OK) {
         error_set(error, T4_E_CORRUPT, "the object %s is damaged", key);
         return error_hint(error, LOST_OBJECT_HINT);
     }

@@ -97,11 +97,12 @@ can_cut_at(struct objectlog *log, const struct forgetting *f, uint64_t slot, boo
     *can = true;
     for (size_t at = 0; status == T4_OK && *can && at < s.keys.len;
          at += ARCHIVE_KEY_BYTES) {
+        const char *key = (const char *)s.keys.data + at;
         struct archive a = {0};
 
-        status = objectlog_fetch(log, (const char *)s.keys.data + at, ARCHIVE_OBJECT_MAX,
-                                 &object, error);
-        *can = status == T4_OK && archive_decode(buffer_slice(&object), &a) == T4_OK &&
+        status = objectlog_fetch(log, key, ARCHIVE_OBJECT_MAX, &object, error);
+        *can = status == T4_OK &&
+               archive_decode(slice_str(key), buffer_slice(&object), &a) == T4_OK &&
                a.begin.last_index >= f->index;
         archive_free(&a);
         if (status == T4_E_CORRUPT || status == T4_E_NOTFOUND)

@@ -351,7 +351,8 @@ read_archive(struct archives *a, size_t i, struct error *error)
     archive_key(a->key, a->name[i].first, a->name[i].last);
     status = repair_fetch(a->p->c, a->key, ARCHIVE_OBJECT_MAX, &a->object, error);
     if (status == T4_OK &&
-        (archive_decode(buffer_slice(&a->object), &a->index) != T4_OK ||
+        (archive_decode(slice_str(a->key), buffer_slice(&a->object), &a->index) !=
+             T4_OK ||
          a->index.lineage != objectlog_manifest(a->p->c->log)->lineage ||
          a->index.begin.next_slot != a->name[i].first ||
          a->index.end.next_slot != a->name[i].last + 1))

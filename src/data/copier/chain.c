@@ -98,7 +98,7 @@ get_archive(struct round *r, const char *key, struct archive *a)
 
     if (status != T4_OK)
         return status;
-    CHECK(archive_decode(buffer_slice(&r->body), a) == T4_OK);
+    CHECK(archive_decode(slice_str(key), buffer_slice(&r->body), a) == T4_OK);
     archive_key(name, a->begin.next_slot, a->end.next_slot - 1);
     return strcmp(name, key) == 0 ? T4_OK : round_damaged(r, key);
 }

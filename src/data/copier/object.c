@@ -33,17 +33,15 @@ is_good_checkpoint(const struct copier_object *o, struct t4_slice body)
 }
 
 static bool
-is_good_archive(const struct copier_object *o, struct t4_slice body)
+is_good_archive(const struct copier_object *o, struct t4_slice key, struct t4_slice body)
 {
     struct archive a;
-    bool good = archive_decode(body, &a) == T4_OK;
+    bool good = archive_decode(key, body, &a) == T4_OK;
 
     if (!good)
         return false;
-    good = a.cluster_id == o->cluster_id && a.lineage == o->lineage;
-    for (const struct archive_slot *s = a.slot; good && s < a.slot + a.n; s++)
-        good =
-            s->skipped || sha256_is(slice_of(body.data + s->offset, s->length), s->hash);
+    good = a.cluster_id == o->cluster_id && a.lineage == o->lineage &&
+           archive_has_its_hashes(&a, body);
     archive_free(&a);
     return good;
 }
@@ -74,7 +72,7 @@ copier_object_is_good(const struct copier_object *o, struct t4_slice body)
     if (slice_has_prefix(key, slice_str("wal/")))
         return is_good_segment(o, body);
     if (slice_has_prefix(key, slice_str("log/")))
-        return is_good_archive(o, body);
+        return is_good_archive(o, key, body);
     if (slice_has_prefix(key, slice_str("checkpoint/")))
         return is_good_checkpoint(o, body);
     return true;

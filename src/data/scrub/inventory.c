@@ -211,13 +211,11 @@ read_archive(struct inventory *v, struct store_damage *d)
 
     archive_key_parse(slice_str(d->key), &d->slot, &last);
     if (!fetch(v, v->log, d, ARCHIVE_OBJECT_MAX) ||
-        !judge(v, d, archive_decode(buffer_slice(&v->object), &a)))
+        !judge(v, d, archive_decode(slice_str(d->key), buffer_slice(&v->object), &a)))
         return;
     is_right = is_ours(v, a.cluster_id, a.lineage) && a.begin.next_slot == d->slot &&
-               a.end.next_slot == last + 1;
-    for (const struct archive_slot *s = a.slot; is_right && s < a.slot + a.n; s++)
-        is_right = s->skipped ||
-                   sha256_is(slice_of(v->object.data + s->offset, s->length), s->hash);
+               a.end.next_slot == last + 1 &&
+               archive_has_its_hashes(&a, buffer_slice(&v->object));
     if (require(v, d, is_right))
         read_fences(v, d->key, &a);
     archive_free(&a);

@@ -132,7 +132,7 @@ walk_archive(struct walk *w, const char *key, const struct archive *a,
     w->arg = &f;
     for (size_t i = w->at.next_slot - a->begin.next_slot;
          i < a->n && a->slot[i].slot < w->end && status == T4_OK; i++) {
-        f.slot = a->slot[i].skipped ? NULL : &a->slot[i];
+        f.slot = a->slot[i].skipped || a->is_bare ? NULL : &a->slot[i];
         f.wrong = false;
         status = walk_slot(w, key, &a->slot[i], object, error);
         if (status == T4_OK && f.wrong)
@@ -281,8 +281,9 @@ take_listed_archive(void *arg, struct fetched *f, struct error *error)
             return status;
         return lost_archive(l, f->key, name->last, error, "was listed, but is missing");
     }
-    status =
-        f->status == T4_OK ? archive_decode(buffer_slice(&f->object), &a) : f->status;
+    status = f->status == T4_OK
+                 ? archive_decode(slice_str(f->key), buffer_slice(&f->object), &a)
+                 : f->status;
     if (status != T4_OK)
         return lost_archive(l, f->key, name->last, error,
                             status == T4_E_UNSUPPORTED
@@ -386,7 +387,8 @@ follow_floor(struct log_walk *l, struct error *error)
     f = mem_zalloc(sizeof *f);
     archive_key(f->key, name->first, name->last);
     status = fetch_object(w->v, f->key, ARCHIVE_OBJECT_MAX, &f->object, error);
-    if (status == T4_OK && archive_decode(buffer_slice(&f->object), &a) == T4_OK) {
+    if (status == T4_OK &&
+        archive_decode(slice_str(f->key), buffer_slice(&f->object), &a) == T4_OK) {
         if (archive_misfit(w, &a, name->first, name->last) == NULL)
             status = walk_archive(w, f->key, &a, buffer_slice(&f->object), error);
         else

@@ -11,6 +11,9 @@
  * after the floor has moved.  So a reader that misses a slot finds the floor above it,
  * and continues here.
  *
+ * A directory store keeps a bare archive and its segment in one file (plugins/dir).  So there
+ * each large segment gets an archive of its own, which costs a name and no copy.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
@@ -27,34 +30,56 @@
 #define AHEAD 16u /* slots fetched at the same time */
 /* Try up to this many stretches if an archive of the same name has other bytes. */
 #define STRETCHES 8u
+#define NAMES_AHEAD 256u /* a reader keeps so many names of later archives */
 
 /* --- finding ------------------------------------------------------------------------ */
 
-struct found {
-    uint64_t slot;        /* the slot to find */
-    uint64_t first, last; /* the longest archive that has it */
-    bool any;
+struct span {
+    uint64_t first, last;
+};
+
+/* A listing tells about many archives, so one serves until the reader has passed them. */
+struct listing {
+    uint64_t slot;       /* for which it was made */
+    struct buffer spans; /* of the archives that reach that slot, or begin after it */
+    unsigned n_later;
+    uint64_t end; /* it has every archive that begins below this slot */
 };
 
 static t4_status
 take_name(void *arg, struct t4_slice key, const struct t4_object_info *info)
 {
-    struct found *f = arg;
-    uint64_t first, last;
+    struct listing *l = arg;
+    struct span name;
 
     (void)info;
-    if (!archive_key_parse(key, &first, &last))
+    if (!archive_key_parse(key, &name.first, &name.last) || name.last < l->slot)
         return T4_OK;
-    if (first > f->slot)
+    if (name.first > l->slot && ++l->n_later > NAMES_AHEAD) {
+        l->end = name.first;
         return OBJECT_ENOUGH;
-    if (last < f->slot)
-        return T4_OK;
-    if (!f->any || last > f->last) {
-        f->first = first;
-        f->last = last;
     }
-    f->any = true;
+    buffer_append(&l->spans, &name, sizeof name);
     return T4_OK;
+}
+
+/* Finds the longest archive that has the slot. */
+static bool
+choose(const struct listing *l, uint64_t slot, struct span *best)
+{
+    bool is_found = false;
+
+    for (size_t at = 0; slot < l->end && at < l->spans.len; at += sizeof *best) {
+        struct span name;
+
+        memcpy(&name, l->spans.data + at, sizeof name);
+        if (name.first <= slot && slot <= name.last &&
+            (!is_found || name.last > best->last)) {
+            *best = name;
+            is_found = true;
+        }
+    }
+    return is_found;
 }
 
 t4_status
@@ -88,29 +113,39 @@ none_holds(struct objectlog *c, uint64_t slot, struct error *error)
                "server that led last on its own data directory; otherwise " RECOVER_HINT);
 }
 
-/* Looks at archives that begin at `from` or above, but not above the slot. */
+/* Lists the archives that begin at `from` or above. */
 static t4_status
-look_from(struct objectlog *c, uint64_t from, struct found *f, struct error *error)
+list_from(struct objectlog *c, uint64_t from, uint64_t slot, struct listing *l,
+          struct error *error)
 {
     char after[ARCHIVE_KEY_BYTES];
+    t4_status status;
 
+    buffer_clear(&l->spans);
+    *l = (struct listing){.slot = slot, .spans = l->spans, .end = UINT64_MAX};
     archive_key(after, from, from);
     *strchr(after, '-') = '\0'; /* sorts before all archives that begin at `from` */
-    return objectlog_walk(c, "log/", after, take_name, f, error);
+    status = objectlog_walk(c, "log/", after, take_name, l, error);
+    if (status != T4_E_CORRUPT || l->n_later == 0)
+        return status;
+    l->end = slot + 1; /* a later archive is too damaged to be listed */
+    return T4_OK;
 }
 
 static t4_status
-find(struct objectlog *c, uint64_t slot, struct found *f, struct error *error)
+find(struct objectlog *c, uint64_t slot, struct listing *l, struct span *f,
+     struct error *error)
 {
     t4_status status;
 
-    *f = (struct found){.slot = slot};
     if (slot < c->manifest.archive.next_slot)
         return none_holds(c, slot, error);
-    status = look_from(c, slot > SPAN ? slot - SPAN : 0, f, error);
-    if (status == T4_OK && !f->any && slot > SPAN)
-        status = look_from(c, 0, f, error);
-    return status == T4_OK && !f->any ? none_holds(c, slot, error) : status;
+    if (choose(l, slot, f))
+        return T4_OK;
+    status = list_from(c, slot > SPAN ? slot - SPAN : 0, slot, l, error);
+    if (status == T4_OK && slot > SPAN && !choose(l, slot, f))
+        status = list_from(c, 0, slot, l, error);
+    return status == T4_OK && !choose(l, slot, f) ? none_holds(c, slot, error) : status;
 }
 
 /* --- listing past damage ------------------------------------------------------------ */
@@ -193,10 +228,10 @@ objectlog_walk_archives(struct objectlog *c, t4_list_fn *fn, void *arg,
 /* --- reading ------------------------------------------------------------------------ */
 
 static t4_status
-open_archive(struct objectlog *c, const char *key, const struct found *f,
+open_archive(struct objectlog *c, const char *key, const struct span *f,
              struct t4_slice object, struct archive *a, struct error *error)
 {
-    t4_status status = archive_decode(object, a);
+    t4_status status = archive_decode(slice_str(key), object, a);
 
     if (status != T4_OK)
         return objectlog_damaged(key, status, error);
@@ -229,7 +264,7 @@ read_archive(struct objectlog *c, const char *key, const struct archive *a,
         }
         status =
             objectlog_accept(c, key, slice_of(object.data + s->offset, (size_t)s->length),
-                             fn, arg, t, error);
+                             a->is_bare ? s->hash : nullptr, fn, arg, t, error);
         if (status == T4_OK &&
             (t->segments == accepted || memcmp(t->hash, s->hash, HASH_BYTES) != 0))
             status = objectlog_broken(key, error,
@@ -243,20 +278,26 @@ objectlog_read_archives(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
                         struct objectlog_tail *t, struct error *error)
 {
     struct buffer object = {0};
+    struct listing listing = {0};
     t4_status status = T4_OK;
 
     CHECK(c->manifest.floor.next_slot <= objectlog_slot_limit(c));
     while (status == T4_OK && t->next_slot < c->manifest.floor.next_slot) {
         char key[ARCHIVE_KEY_BYTES];
         struct archive a;
-        struct found f;
+        struct span f = {};
 
-        status = find(c, t->next_slot, &f, error);
+        status = find(c, t->next_slot, &listing, &f, error);
         if (status != T4_OK)
             break;
         archive_key(key, f.first, f.last);
         status = objectlog_get(c, key, ARCHIVE_OBJECT_MAX, &object, NULL, TRY, error);
-        /* The archive was deleted after it was listed. */
+        /* The archive was deleted after it was listed.  A repair may have made others. */
+        if (status == T4_E_NOTFOUND && listing.slot != t->next_slot) {
+            listing.end = 0;
+            status = T4_OK;
+            continue;
+        }
         if (status == T4_E_NOTFOUND)
             status = none_holds(c, t->next_slot, error);
         if (status == T4_OK)
@@ -266,6 +307,7 @@ objectlog_read_archives(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
         status = read_archive(c, key, &a, buffer_slice(&object), fn, arg, t, error);
         archive_free(&a);
     }
+    buffer_free(&listing.spans);
     buffer_free(&object);
     return status;
 }
@@ -295,8 +337,13 @@ struct making {
     struct buffer bytes; /* the archive so far */
     size_t slots, len;   /* its size up to the newest accepted segment */
     struct chain_floor end;
-    uint64_t newest;   /* slots below this exist */
-    uint64_t ahead_to; /* slots below this are already being fetched */
+    uint64_t newest;        /* slots below this exist */
+    uint64_t ahead_to;      /* slots below this are already being fetched */
+    bool needs_index;       /* set by the caller: the archive must not be bare */
+    bool may_be_bare;       /* as far as its first slot tells */
+    bool is_cut;            /* it ends with a large segment, or before one */
+    struct tag tag;         /* of the slot that was read last */
+    struct t4_slice object; /* the result, within `bytes` */
 };
 
 /*
@@ -345,7 +392,28 @@ is_own(const struct objectlog *c, uint64_t slot, const struct segment *s,
            after->last_index == s->last_index && s->writer == c->options.incarnation;
 }
 
-/* Adds the slot m->t.next_slot, which must exist. */
+/* Could the segment in c->object be a bare archive, if one began here? */
+static bool
+suits_bare(const struct objectlog *c, const struct making *m, const struct segment *s)
+{
+    return !m->needs_index && c->leader.data_format >= DATA_FORMAT_BARE_ARCHIVES &&
+           c->object.len >= ARCHIVE_BARE_LEAST &&
+           archive_can_be_bare(
+               &(struct chain_floor){.term = m->t.term, .last_index = m->t.last_index},
+               s);
+}
+
+/* A seal gives each object other bytes. */
+static bool
+shares_files(const struct objectlog *c)
+{
+    const char *url = object_url(c->options.store);
+
+    return object_url_names(url, "dir", strlen("dir")) &&
+           !object_url_names(url, "seal", strlen("seal"));
+}
+
+/* Adds the slot m->t.next_slot, which must exist, unless the archive should end before it. */
 static t4_status
 take_slot(struct objectlog *c, struct archive *a, struct making *m, struct error *error)
 {
@@ -354,11 +422,12 @@ take_slot(struct objectlog *c, struct archive *a, struct making *m, struct error
     struct segment segment;
     struct chain_floor after;
     char key[SLOT_KEY_BYTES];
+    bool is_known, is_bare;
     t4_status status;
 
     slot_key(key, s.slot);
     look_ahead(c, a, m);
-    status = objectlog_get(c, key, SEGMENT_OBJECT_MAX, &c->object, NULL, TRY, error);
+    status = objectlog_get(c, key, SEGMENT_OBJECT_MAX, &c->object, &m->tag, TRY, error);
     if (status == T4_E_NOTFOUND)
         return objectlog_broken(key, error, "it is missing below its newest segment");
     if (status == T4_OK)
@@ -367,11 +436,18 @@ take_slot(struct objectlog *c, struct archive *a, struct making *m, struct error
                      : objectlog_damaged(key, T4_E_CORRUPT, error);
     if (status != T4_OK)
         return status;
+    if (a->n == 0)
+        m->may_be_bare = suits_bare(c, m, &segment);
+    m->is_cut = suits_bare(c, m, &segment) && shares_files(c);
+    if (m->is_cut && m->slots > 0)
+        return T4_OK;
     s.term = segment.term;
-    status =
-        objectlog_accept_decoded(c, key, buffer_slice(&c->object), &segment,
-                                 is_own(c, s.slot, &segment, &after) ? after.hash : NULL,
-                                 note_first, &s, &m->t, error);
+    is_known = is_own(c, s.slot, &segment, &after);
+    is_bare = a->n == 0 && m->may_be_bare && (m->is_cut || c->object.len >= ARCHIVE_FULL);
+    /* Without an index, nothing needs the entries of a segment that we have made ourselves. */
+    status = objectlog_accept_decoded(
+        c, key, buffer_slice(&c->object), &segment, is_known ? after.hash : nullptr,
+        is_known && is_bare ? nullptr : note_first, &s, &m->t, error);
     if (status != T4_OK)
         return status;
     m->t.next_slot++;
@@ -414,8 +490,9 @@ make(struct objectlog *c, const struct chain_floor *floor,
     m->slots = 0;
     m->newest = newest->next_slot;
     m->ahead_to = 0;
+    m->is_cut = false;
     archive_begin(&m->bytes, a);
-    while (status == T4_OK && m->t.next_slot < newest->next_slot &&
+    while (status == T4_OK && m->t.next_slot < newest->next_slot && !m->is_cut &&
            m->bytes.len < ARCHIVE_FULL && (a->n < slots || m->slots == 0))
         status = take_slot(c, a, m, error);
     if (status != T4_OK)
@@ -427,25 +504,63 @@ make(struct objectlog *c, const struct chain_floor *floor,
     a->n = m->slots;
     a->end = m->end;
     m->bytes.len = m->len;
-    archive_end(&m->bytes, a);
+    if (a->n == 1 && m->may_be_bare) {
+        a->is_bare = true;
+        m->object = slice_of(m->bytes.data + a->slot->offset, a->slot->length);
+        a->slot->offset = 0;
+    } else {
+        archive_end(&m->bytes, a);
+        m->object = buffer_slice(&m->bytes);
+    }
     return T4_OK;
 }
 
-/* Stores the archive, reads it back and compares. */
+/* A directory store gives each file a random tag. */
+static bool
+is_same_file(struct objectlog *c, const char *key, const struct tag *tag)
+{
+    struct t4_object_info info = {.size = sizeof info};
+
+    return shares_files(c) &&
+           objectlog_head(c, key, &info, &(struct error){0}) == T4_OK &&
+           slice_equal(slice_of(info.tag, info.tag_length),
+                       slice_of(tag->bytes, tag->length));
+}
+
+/* Stores the archive, reads it back and compares, unless we have just read that very file. */
 static t4_status
-put_archive(struct objectlog *c, const struct archive *a, const struct buffer *bytes,
+put_archive(struct objectlog *c, const struct archive *a, const struct making *m,
             struct error *error)
 {
     char key[ARCHIVE_KEY_BYTES];
     t4_status status;
 
     archive_key(key, a->begin.next_slot, a->end.next_slot - 1);
-    status = objectlog_create(c, key, buffer_slice(bytes), error);
-    if (status != T4_OK)
+    status = objectlog_create_hashed(c, key, m->object,
+                                     a->is_bare ? a->end.hash : nullptr, error);
+    if (status != T4_OK || (a->is_bare && is_same_file(c, key, &m->tag)))
         return status;
     status = objectlog_get(c, key, ARCHIVE_OBJECT_MAX, &c->object, NULL, TRY, error);
-    if (status == T4_OK && !slice_equal(buffer_slice(&c->object), buffer_slice(bytes)))
+    if (status == T4_OK && !slice_equal(buffer_slice(&c->object), m->object))
         status = objectlog_damaged(key, T4_E_CORRUPT, error);
+    return status;
+}
+
+/* Stores one archive.  *a is for make() to reuse. */
+static t4_status
+store_from(struct objectlog *c, const struct chain_floor *floor,
+           const struct chain_floor *newest, uint64_t slots, struct archive *a,
+           struct making *m, struct error *error)
+{
+    t4_status status = T4_E_EXISTS;
+
+    for (unsigned i = 0; i < STRETCHES && status == T4_E_EXISTS; i++) {
+        m->needs_index = i > 0 && a->is_bare;
+        status = make(c, floor, newest, slots, a, m, error);
+        if (status == T4_OK)
+            status = put_archive(c, a, m, error);
+        slots = a->n > 1 ? a->n - 1 : a->n + 1;
+    }
     return status;
 }
 
@@ -454,17 +569,21 @@ objectlog_archive(struct objectlog *c, const struct chain_floor *newest, uint64_
                   struct archive *a, uint64_t *bytes, struct error *error)
 {
     struct making m = {0};
-    t4_status status = T4_E_EXISTS;
+    struct archive next = {0};
+    t4_status status;
 
     *a = (struct archive){0};
-    for (unsigned i = 0; i < STRETCHES && status == T4_E_EXISTS; i++) {
-        status = make(c, &c->manifest.floor, newest, slots, a, &m, error);
-        if (status == T4_OK)
-            status = put_archive(c, a, &m.bytes, error);
-        slots = a->n > 1 ? a->n - 1 : a->n + 1;
+    status = store_from(c, &c->manifest.floor, newest, slots, a, &m, error);
+    *bytes = m.object.len;
+    /* Short archives share a swap of the manifest.  The next call meets any failure again. */
+    while (status == T4_OK && m.is_cut && *bytes < ARCHIVE_FULL && a->n < slots &&
+           store_from(c, &a->end, newest, slots - a->n, &next, &m, &(struct error){0}) ==
+               T4_OK) {
+        archive_join(a, &next);
+        *bytes += m.object.len;
     }
-    *bytes = m.bytes.len;
     object_ahead_end(c->options.store);
+    archive_free(&next);
     buffer_free(&m.bytes);
     if (status != T4_OK)
         archive_free(a);
@@ -481,7 +600,7 @@ objectlog_plan_archive(struct objectlog *c, const struct chain_floor *floor,
 
     *a = (struct archive){0};
     status = make(c, floor, newest, slots, a, &m, error);
-    *bytes = m.bytes.len;
+    *bytes = m.object.len;
     object_ahead_end(c->options.store);
     buffer_free(&m.bytes);
     if (status != T4_OK)
@@ -503,7 +622,7 @@ objectlog_archive_again(struct objectlog *c, uint64_t term,
     object_ahead_end(c->options.store);
     archive_key(key, begin->next_slot, a->end.next_slot - 1);
     if (status == T4_OK)
-        status = objectlog_refill(c, term, key, buffer_slice(&m.bytes), error);
+        status = objectlog_refill(c, term, key, m.object, error);
     if (status != T4_OK)
         archive_free(a);
     buffer_free(&m.bytes);

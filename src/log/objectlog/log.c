@@ -117,7 +117,7 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
     else
         sha256(object, t->hash);
     usage_hold(&memory, workers_account(), USAGE_WORK_MEMORY, object.len + s->raw_bytes);
-    status = deliver(c, key, s, fn, arg, &t->revision, error);
+    status = fn != nullptr ? deliver(c, key, s, fn, arg, &t->revision, error) : T4_OK;
     usage_hold(&memory, NULL, USAGE_WORK_MEMORY, 0);
     t->last_index = s->last_index;
     t->foreign_fence = false;
@@ -127,14 +127,14 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
 
 t4_status
 objectlog_accept(struct objectlog *c, const char *key, struct t4_slice object,
-                 objectlog_entry_fn *fn, void *arg, struct objectlog_tail *t,
-                 struct error *error)
+                 const uint8_t *hash, objectlog_entry_fn *fn, void *arg,
+                 struct objectlog_tail *t, struct error *error)
 {
     struct segment s;
     t4_status status = segment_decode(object, &s);
 
     return status == T4_OK
-               ? objectlog_accept_decoded(c, key, object, &s, NULL, fn, arg, t, error)
+               ? objectlog_accept_decoded(c, key, object, &s, hash, fn, arg, t, error)
                : objectlog_damaged(key, status, error);
 }
 
@@ -257,8 +257,8 @@ read_slots(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
             status = look_again(c, key, error);
         }
         if (status == T4_OK)
-            status =
-                objectlog_accept(c, key, buffer_slice(&c->object), fn, arg, t, error);
+            status = objectlog_accept(c, key, buffer_slice(&c->object), nullptr, fn, arg,
+                                      t, error);
         if (status == T4_E_CORRUPT) {
             *t = before;
             c->failed_slot = t->next_slot;

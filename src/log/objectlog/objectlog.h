@@ -311,6 +311,7 @@ t4_status objectlog_refresh_manifest(struct objectlog *c, struct error *error);
  * or above newest->next_slot.  The archive is stored, read back and compared.  The caller
  * names it in its next manifest (the floor becomes a->end).  If an archive of that name
  * exists, it is used if it is the same; otherwise the next longer or shorter stretch is.
+ * A directory store may get several archives in a row, and *a then covers them all.
  * NOTFOUND: no accepted segment is there.
  */
 struct archive;

@@ -171,12 +171,12 @@ t4_status objectlog_read_manifest(struct objectlog *c, struct error *error);
 /*
  * Checks one object of the chain against what was accepted before it (*t).  Passes the
  * entries of an accepted segment to fn, and counts objects to skip.  CORRUPT, or
- * PRECONDITION (a higher term).
+ * PRECONDITION (a higher term).  `hash` is its SHA-256, or NULL if that is not known.
  */
 t4_status objectlog_accept(struct objectlog *c, const char *key, struct t4_slice object,
-                           objectlog_entry_fn *fn, void *arg, struct objectlog_tail *t,
-                           struct error *error);
-/* The same for a decoded object.  `hash` is its SHA-256, or NULL if that is not known. */
+                           const uint8_t *hash, objectlog_entry_fn *fn, void *arg,
+                           struct objectlog_tail *t, struct error *error);
+/* The same for a decoded object.  Without `fn`, it leaves the entries unread. */
 t4_status objectlog_accept_decoded(struct objectlog *c, const char *key,
                                    struct t4_slice object, const struct segment *s,
                                    const uint8_t *hash, objectlog_entry_fn *fn, void *arg,

@@ -521,8 +521,8 @@ find_archived_slots(struct objectlog *c, struct log_survey *s, struct error *err
         status =
             objectlog_get(c, key, SEGMENT_OBJECT_MAX, &c->object, nullptr, TRY, error);
         if (status == T4_OK)
-            status = objectlog_accept(c, key, buffer_slice(&c->object), note_entry,
-                                      &reading, &t, error);
+            status = objectlog_accept(c, key, buffer_slice(&c->object), nullptr,
+                                      note_entry, &reading, &t, error);
     }
     buffer_free(&c->object);
     buffer_free(&c->raw);

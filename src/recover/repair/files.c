@@ -130,7 +130,8 @@ note_replaced_archive(struct repair *r, struct fault *f, struct error *error)
         return T4_OK;
     status = repair_read(r, f->key, ARCHIVE_OBJECT_MAX, &at, error);
     if (status == T4_OK)
-        status = repair_judge(r, &at, archive_decode(buffer_slice(&r->text), &a), error);
+        status = repair_judge(
+            r, &at, archive_decode(slice_str(f->key), buffer_slice(&r->text), &a), error);
     f->is_unused = status == T4_OK && at.state == STORED_DAMAGED;
     archive_free(&a);
     return status;

@@ -79,7 +79,7 @@ read_ids(struct repair *r, const char *key, struct error *error)
         repair_is_ours(r, s.cluster_id, s.lineage);
     } else if (checkpoint_decode(text, &c) == T4_OK) {
         repair_is_ours(r, c.cluster_id, c.lineage);
-    } else if (archive_decode(text, &a) == T4_OK) {
+    } else if (archive_decode(slice_str(key), text, &a) == T4_OK) {
         repair_is_ours(r, a.cluster_id, a.lineage);
         archive_free(&a);
     }

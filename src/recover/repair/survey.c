@@ -254,6 +254,8 @@ take_archive(struct reading *g, const struct archive *a, struct t4_slice bytes,
          i++)
         status = take_archived(g, &a->slot[i], bytes, error);
     s->floor = a->end;
+    if (a->is_bare && s->data_format < DATA_FORMAT_BARE_ARCHIVES)
+        s->data_format = DATA_FORMAT_BARE_ARCHIVES;
     return status;
 }
 
@@ -282,7 +284,8 @@ read_archive(struct reading *g, struct span name, struct error *error)
     archive_key(key, name.first, name.last);
     status = repair_read(r, key, ARCHIVE_OBJECT_MAX, &at, error);
     if (status == T4_OK)
-        status = repair_judge(r, &at, archive_decode(buffer_slice(&r->text), &a), error);
+        status = repair_judge(
+            r, &at, archive_decode(slice_str(key), buffer_slice(&r->text), &a), error);
     if (status != T4_OK || at.state != STORED_INTACT)
         return status;
     bytes = r->text;
