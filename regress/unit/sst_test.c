@@ -752,6 +752,45 @@ test_both_formats(void **unused)
     records_free(&set);
 }
 
+/* Values of 4 KiB, with so many random bytes each.  Every `period`th value is the same. */
+static bool
+is_skimmed(size_t random_bytes, size_t period)
+{
+    struct buffer data = {}, packed = {}, again = {};
+    bool result;
+
+    for (size_t i = 0; i < 64; i++) {
+        for (size_t k = 0; k < 4096; k += SHA256_BYTES) {
+            uint8_t piece[SHA256_BYTES] = "the text of a key or of a value";
+
+            if (k < random_bytes)
+                sha256(slice_of((size_t[]){i % period, k}, 2 * sizeof i), piece);
+            buffer_append(&data, piece, sizeof piece);
+        }
+    }
+    result = compress_or_skim(&packed, buffer_slice(&data), true);
+    assert_true(decompress_append(&again, buffer_slice(&packed), data.len));
+    assert_true(slice_equal(buffer_slice(&again), buffer_slice(&data)));
+    buffer_clear(&again);
+    compress_append(&again, buffer_slice(&data));
+    assert_true(result || slice_equal(buffer_slice(&again), buffer_slice(&packed)));
+    buffer_free(&data);
+    buffer_free(&packed);
+    buffer_free(&again);
+    return result;
+}
+
+static void
+test_only_random_data_is_skimmed(void **unused)
+{
+    (void)unused;
+    assert_true(is_skimmed(4096, 64));
+    assert_true(is_skimmed(4000, 64));
+    assert_false(is_skimmed(3600, 64));
+    assert_false(is_skimmed(0, 64));
+    assert_false(is_skimmed(4096, 32));
+}
+
 static void
 test_newer_formats_are_told_apart(void **unused)
 {
@@ -902,6 +941,7 @@ main(void)
         cmocka_unit_test(test_every_length_is_noticed),
         cmocka_unit_test(test_lies_are_noticed),
         cmocka_unit_test(test_both_formats),
+        cmocka_unit_test(test_only_random_data_is_skimmed),
         cmocka_unit_test(test_newer_formats_are_told_apart),
         cmocka_unit_test(test_cursor_after_damage),
         cmocka_unit_test(test_sorter),

@@ -55,5 +55,6 @@
 #define DATA_FORMAT_MODULE_EXPIRY 7u /* the retention deletes replaced versions */
 #define DATA_FORMAT_LOCK_WRITERS 7u  /* the lines `writer` and `repaired-term` */
 #define DATA_FORMAT_BARE_ARCHIVES 7u /* an archive that is one segment's object */
+#define DATA_FORMAT_SKIMMING 7u      /* 0.6.0 reads it, but could not rebuild it */
 
 #endif

@@ -595,8 +595,6 @@ checkpointer_target(const struct checkpointer *c, struct objectlog *log, uint64_
                                .index = index,
                                .metrics = c->options.metrics,
                                .copy = c->options.copy,
-                               .hashes_index = objectlog_lock(log)->data_format >=
-                                               DATA_FORMAT_INDEX_HASHES,
                                .uploads_early = true};
 }
 

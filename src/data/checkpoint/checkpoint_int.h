@@ -81,12 +81,12 @@ struct run_target {
     const struct file_set *reuse; /* files that may be named again; NULL: none */
     struct metrics *metrics;      /* may be NULL */
     struct record_copy copy;      /* for lost inputs of a fold */
-    bool hashes_index;            /* write files of the cheaper format */
-    bool keeps_keys_whole; /* as in data format 6, whatever the store's format is */
-    bool has_split_keys;   /* set by run_write() */
-    bool uploads_early;    /* do not wait for one file before making the next */
-    uint32_t folded;       /* runs; set by fold_list() */
-    int64_t compacted;     /* a fold reduces by this, if its runs know no higher one */
+    bool
+        as_in_format_6; /* split no key and skim no block, whatever the store's format is */
+    bool differs_from_format_6; /* set by run_write() */
+    bool uploads_early;         /* do not wait for one file before making the next */
+    uint32_t folded;            /* runs; set by fold_list() */
+    int64_t compacted; /* a fold reduces by this, if its runs know no higher one */
     uint64_t uploaded, reused; /* total bytes so far */
     bool resumes;              /* look for each file before uploading it */
     /* Called between two files.  Any status but OK ends the writing.  May be NULL. */

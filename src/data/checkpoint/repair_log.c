@@ -169,7 +169,8 @@ look_below(struct stretch *s, uint64_t lost, struct error *error)
 
 /* Sets the payload from the local log.  False: that lacks the entries. */
 static bool
-read_payload(struct wal *wal, struct segment *guess, struct buffer *payload)
+read_payload(struct wal *wal, struct segment *guess, bool may_skim,
+             struct buffer *payload)
 {
     struct wal_reader *reader = NULL;
     struct buffer raw = {0};
@@ -186,7 +187,7 @@ read_payload(struct wal *wal, struct segment *guess, struct buffer *payload)
     wal_reader_close(reader);
     buffer_clear(payload);
     if (raw.len > 0 && index == guess->last_index)
-        compress_append(payload, buffer_slice(&raw));
+        compress_or_skim(payload, buffer_slice(&raw), may_skim);
     guess->raw_bytes = (uint32_t)raw.len;
     guess->payload = buffer_slice(payload);
     buffer_free(&raw);
@@ -212,7 +213,7 @@ guess_writer(struct stretch *s, struct segment *guess)
 }
 
 static bool
-guess_segment(struct stretch *s, struct segment *guess)
+guess_segment(struct stretch *s, struct segment *guess, bool may_skim)
 {
     struct buffer payload = {0};
     bool found = false;
@@ -223,7 +224,7 @@ guess_segment(struct stretch *s, struct segment *guess)
     for (uint32_t i = 0; i < s->n_near && i < WINDOW_MAX && !found; i++) {
         guess->first_index = s->below[i].last_index + 1;
         memcpy(guess->previous, s->below[i].hash, HASH_BYTES);
-        if (!read_payload(s->c->options.wal, guess, &payload))
+        if (!read_payload(s->c->options.wal, guess, may_skim, &payload))
             continue;
         for (uint32_t k = i; k < s->n_below && k < i + WINDOW_MAX && !found; k++) {
             guess->committed = s->below[k].last_index;
@@ -260,7 +261,7 @@ refill_slot(struct stretch *s, uint64_t slot, struct error *error)
     for (uint32_t i = 0; i < s->n_below; i++)
         if (memcmp(s->below[i].hash, s->at.hash, HASH_BYTES) == 0) /* it had no entries */
             return put_fence(s->p, slot, s->at.term, s->later.writer, error);
-    if (!guess_segment(s, &guess))
+    if (!guess_segment(s, &guess, true) && !guess_segment(s, &guess, false))
         return T4_E_NOTFOUND;
     pass_segment(s, &guess);
     return put_back(s->c, slot, buffer_slice(&s->p->object), error);

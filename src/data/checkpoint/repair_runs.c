@@ -193,9 +193,9 @@ repair_index(struct repair_pass *p, const struct checkpoint_object *o, uint32_t 
         t4_status result = write_run_again(p->c, o, which, as_fold, &target, &last);
 
         /* The run may be older than the store's format. */
-        if (result == T4_OK && target.has_split_keys &&
+        if (result == T4_OK && target.differs_from_format_6 &&
             read_hashed(p, key, RUN_OBJECT_MAX, run->sha256, error) != T4_OK) {
-            target.keeps_keys_whole = true;
+            target.as_in_format_6 = true;
             result = write_run_again(p->c, o, which, as_fold, &target, &last);
         }
         if (rebuild_may_succeed_later(result)) {

@@ -245,12 +245,14 @@ run_write(struct run_target *t, struct sst_source *records, struct run_index *ru
 
     *out = (struct checkpoint_run){
         .term = t->term, .index = t->index, .is_base = run->is_base};
-    if (t->hashes_index)
+    if (has_format(t, DATA_FORMAT_INDEX_HASHES))
         sst_writer_set_format(w, SST_HASHES_INDEX);
-    if (has_format(t, DATA_FORMAT_LARGE_RUNS) && !t->keeps_keys_whole)
+    if (has_format(t, DATA_FORMAT_LARGE_RUNS) && !t->as_in_format_6)
         sst_writer_split_keys(w);
+    if (has_format(t, DATA_FORMAT_SKIMMING) && !t->as_in_format_6)
+        sst_writer_skim(w);
     status = write_files(t, records, w, system, run, &out->bytes, error);
-    t->has_split_keys |= run_has_continuations(run);
+    t->differs_from_format_6 |= run_has_continuations(run) || sst_writer_has_skimmed(w);
     sst_writer_free(system);
     sst_writer_free(w);
     if (status == T4_OK && run->n == 0 && run->system.len == 0)

@@ -95,11 +95,12 @@ open_older(struct rebuild *r, const struct checkpoint_object *o, struct error *e
 
 /* --- the file ----------------------------------------------------------------------- */
 
+/* Only the hash tells whether the lost file was skimmed, so this writes both variants. */
 static t4_status
 write_file(struct sst_source *records, const struct sst_info *lost, struct buffer *object,
            struct error *error)
 {
-    struct sst_writer *w = sst_writer_new(NULL);
+    struct sst_writer *w = sst_writer_new(NULL), *skimming = sst_writer_new(NULL);
     struct t4_slice key, value;
     struct sst_info info;
     struct buffer from = {0};
@@ -109,14 +110,20 @@ write_file(struct sst_source *records, const struct sst_info *lost, struct buffe
     record_key_encode(&from, lost->first,
                       lost->continues ? lost->max_stamp : STAMP_NEWEST);
     sst_writer_imitate(w, lost);
+    sst_writer_imitate(skimming, lost);
+    sst_writer_skim(skimming);
     while (status == T4_OK && sst_writer_records(w) < lost->records) {
         status = records->next(records->state, &key, &value, error);
-        if (status == T4_OK && slice_compare(key, buffer_slice(&from)) >= 0)
-            status = sst_writer_add(w, key, value, error);
+        if (status == T4_OK && slice_compare(key, buffer_slice(&from)) >= 0 &&
+            (status = sst_writer_add(w, key, value, error)) == T4_OK)
+            status = sst_writer_add(skimming, key, value, error);
     }
     if (status == T4_OK || status == T4_E_NOTFOUND)
         status = sst_writer_finish(w, object, &info, error);
+    if (status == T4_OK && memcmp(info.sha256, lost->sha256, SHA256_BYTES) != 0)
+        status = sst_writer_finish(skimming, object, &info, error);
     buffer_free(&from);
+    sst_writer_free(skimming);
     sst_writer_free(w);
     return status;
 }

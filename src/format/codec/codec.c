@@ -15,9 +15,14 @@
 #include "base/env/ending.h"
 #include "base/log_writer.h"
 #include "base/memory.h"
+#include "base/scale.h"
 #include "base/shortage.h"
 
 #define LEVEL 1 /* level 3 costs 30-80 % more time for 0-2 % size */
+/* A repair must make the same bytes again, so these are as fixed as the level. */
+#define SKIM_LEVEL (-50) /* still finds nearly every value of 4 KiB that occurs twice */
+#define SKIM_LEAST scaled(16u << 10)
+#define SAMPLES 2048u
 
 /*
  * Runs before anything else uses OpenSSL, and tells it not to clean up at exit, because
@@ -148,18 +153,55 @@ lacks_memory(size_t result)
     return ZSTD_getErrorCode(result) == ZSTD_error_memory_allocation;
 }
 
-void
-compress_append(struct buffer *out, struct t4_slice data)
+static void
+compress_at(int level, struct buffer *out, struct t4_slice data)
 {
     size_t bound = ZSTD_compressBound(data.len), n;
     uint8_t *p = buffer_reserve(out, bound);
     uint64_t waited_ns = 0;
 
-    while (lacks_memory(n = ZSTD_compress(p, bound, data.data, data.len, LEVEL)))
+    while (lacks_memory(n = ZSTD_compress(p, bound, data.data, data.len, level)))
         shortage_wait(RESOURCE_MEMORY, &waited_ns);
     if (ZSTD_isError(n))
         stop("compression");
     out->len += n;
+}
+
+void
+compress_append(struct buffer *out, struct t4_slice data)
+{
+    compress_at(LEVEL, out, data);
+}
+
+/*
+ * Two random bytes are equal in one case of 256.  An eighth more leaves room for the keys
+ * between large values, or a few percent of other text.
+ */
+static bool
+looks_random(struct t4_slice data)
+{
+    uint32_t n = data.len / 4 < SAMPLES ? (uint32_t)(data.len / 4) : SAMPLES;
+    uint32_t seen[256] = {}, equal_pairs = 0;
+
+    /* Steps of the golden ratio spread evenly, whatever the length of the records is. */
+    for (uint32_t i = 0, phase = 0; i < n; i++, phase += 0x9e3779b9u)
+        equal_pairs += seen[data.data[phase * (uint64_t)data.len >> 32]]++;
+    return equal_pairs < n * (n - 1) / 2 / 256 * 9 / 8;
+}
+
+bool
+compress_or_skim(struct buffer *out, struct t4_slice data, bool may_skim)
+{
+    size_t start = out->len;
+
+    if (may_skim && data.len >= SKIM_LEAST && looks_random(data)) {
+        compress_at(SKIM_LEVEL, out, data);
+        if (out->len - start > data.len - data.len / 32)
+            return true;
+        out->len = start; /* it has repeats, so the full search will find more */
+    }
+    compress_append(out, data);
+    return false;
 }
 
 bool

@@ -36,6 +36,12 @@ void sha256_end(struct sha256_stream *s, uint8_t digest[SHA256_BYTES]);
 /* Appends the compressed form of `data` (zstd level 1). */
 void compress_append(struct buffer *out, struct t4_slice data);
 /*
+ * The same, but with `may_skim` it only *skims* data that looks random: it searches for long
+ * repeats, at a fifth of the cost.  Returns true if that is the result.  Readers need not
+ * know, but only the same choice gives the same bytes again (DATA_FORMAT_SKIMMING).
+ */
+bool compress_or_skim(struct buffer *out, struct t4_slice data, bool may_skim);
+/*
  * Appends the `size` bytes that `data` decompresses to.  Returns false, and leaves `out`
  * unchanged, if `data` is damaged or has another size.  The caller must check that `size`
  * is acceptable.

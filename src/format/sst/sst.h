@@ -112,6 +112,9 @@ void sst_writer_set_format(struct sst_writer *w, enum sst_format format);
 void sst_writer_imitate(struct sst_writer *w, const struct sst_info *lost);
 /* Before the first record: lets a key go on in continuations (DATA_FORMAT_LARGE_RUNS). */
 void sst_writer_split_keys(struct sst_writer *w);
+/* Before the first record: lets it skim blocks (compress_or_skim()). */
+void sst_writer_skim(struct sst_writer *w);
+bool sst_writer_has_skimmed(const struct sst_writer *w); /* in any of its files */
 /*
  * Adds a record; everything is copied.  CORRUPT: the record fails its checksum, or its
  * key is malformed, so nothing damaged is ever written.  INVALID: the record is not above

@@ -2,7 +2,7 @@
  * writer.c - writes SSTs: blocks, index and footer; decides where a file ends.
  *
  * The object, integers little endian:
- *   blocks, one after the other from offset 0, each the zstd (level 1) of its records:
+ *   blocks, one after the other from offset 0, each a zstd frame of its records:
  *       varint length, encoded key, varint length, encoded value (format/record.c)
  *   index, for each block:
  *       varint length, encoded key of its first record · varint compressed length · varint
@@ -19,7 +19,7 @@
  * Later formats keep the footer's size, its checksum and its magic.
  *
  * A block ends before a record that would take it above SST_BLOCK_BYTES.  The bytes
- * depend only on the records.
+ * depend only on the records, and on the options of the writer.
  *
  * SPDX-License-Identifier: Apache-2.0
  */
@@ -52,8 +52,9 @@ struct sst_writer {
     uint64_t key_bytes;  /* raw bytes of that key's records */
     uint64_t min_stamp, max_stamp;
     bool splits_keys; /* then `last` outlives its file */
-    bool continues;   /* as in struct sst_info */
-    bool has_stamps;  /* there is a record in space 'k' */
+    bool may_skim, has_skimmed;
+    bool continues;  /* as in struct sst_info */
+    bool has_stamps; /* there is a record in space 'k' */
     uint32_t blocks;
 };
 
@@ -103,6 +104,18 @@ sst_writer_split_keys(struct sst_writer *w)
     w->splits_keys = true;
 }
 
+void
+sst_writer_skim(struct sst_writer *w)
+{
+    w->may_skim = true;
+}
+
+bool
+sst_writer_has_skimmed(const struct sst_writer *w)
+{
+    return w->has_skimmed;
+}
+
 static void
 assign(struct buffer *b, struct t4_slice s)
 {
@@ -129,7 +142,7 @@ block_end(struct sst_writer *w)
         return;
     if (w->format == SST_HASHES_RECORDS)
         sha256_add(w->content, buffer_slice(&w->block));
-    compress_append(&w->object, buffer_slice(&w->block));
+    w->has_skimmed |= compress_or_skim(&w->object, buffer_slice(&w->block), w->may_skim);
     packed = w->object.len - at;
     buffer_append_counted(&w->index, buffer_slice(&w->opener));
     buffer_append_varint(&w->index, packed);

@@ -197,7 +197,7 @@ add_entry(void *raw, uint64_t index, struct t4_slice entry, struct error *error)
 /* Returns false if our log does not have the entries that the slot had. */
 static bool
 rebuild(const struct leadership *l, const struct manifest_object *m,
-        const struct slot_note *n, struct buffer *object)
+        const struct slot_note *n, bool may_skim, struct buffer *object)
 {
     struct buffer raw = {0}, payload = {0};
     struct segment s = n->head;
@@ -207,7 +207,7 @@ rebuild(const struct leadership *l, const struct manifest_object *m,
     if (!s.fence && wal_has(l->wal, s.first_index) &&
         wal_replay(l->wal, s.first_index - 1, s.last_index, add_entry, &raw,
                    &(struct error){0}) == T4_OK)
-        compress_append(&payload, buffer_slice(&raw));
+        compress_or_skim(&payload, buffer_slice(&raw), may_skim);
     s.raw_bytes = (uint32_t)raw.len;
     s.payload = buffer_slice(&payload);
     buffer_clear(object);
@@ -293,7 +293,8 @@ own_slots_restore(const struct leadership *l, struct objectlog *chain,
         bool is_swapped;
 
         memcpy(&n, found.data + found.len - sizeof n, sizeof n);
-        if (!rebuild(l, objectlog_manifest(chain), &n, &object)) {
+        if (!rebuild(l, objectlog_manifest(chain), &n, true, &object) &&
+            !rebuild(l, objectlog_manifest(chain), &n, false, &object)) {
             out->left_end = n.slot < out->left_end ? out->left_end : n.slot + 1;
             continue;
         }

@@ -192,7 +192,7 @@ encode(struct objectlog *c, struct flight *f, struct segment *s, struct t4_slice
     set_put_id(s);
     buffer_clear(&f->body);
     segment_encode_head(&f->body, s);
-    compress_append(&f->body, raw);
+    compress_or_skim(&f->body, raw, c->leader.data_format >= DATA_FORMAT_SKIMMING);
     segment_encode_end(&f->body, 0);
     sha256(buffer_slice(&f->body), f->hash);
     f->head = *s;
