@@ -16,9 +16,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/env/allowance.h"
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "data/snapshot/restore.h"
 #include "data/sort/sort.h"
 #include "format/jump.h"
@@ -28,6 +30,7 @@
 
 #define NOTE "restored"
 #define ETCD_FOLDER "member"
+#define SORT_MEMORY_MOST (256 * MIB)
 
 struct beginning {
     const struct run_options *options;
@@ -207,6 +210,16 @@ say_restored(const struct run_options *o, const struct snapshot_restored *r)
                  "authentication", r->auth_enabled ? "enabled" : "disabled", NULL);
 }
 
+/* Nothing else runs yet, and a sort in memory spares a temporary copy of all the data. */
+static size_t
+memory_for_sort(const struct run_options *o)
+{
+    int64_t limit = o->set.clients.memory_limit;
+    uint64_t share = (limit > 0 ? (uint64_t)limit : allowed_memory()) / 8;
+
+    return share <= SORT_MEMORY ? 0 : share < SORT_MEMORY_MOST ? share : SORT_MEMORY_MOST;
+}
+
 static t4_status
 restore(struct beginning *b, struct snapshot_file *f, struct object_store *store,
         struct error *error)
@@ -217,6 +230,7 @@ restore(struct beginning *b, struct snapshot_file *f, struct object_store *store
         .env = b->env,
         .store = store,
         .dir = dir,
+        .memory = memory_for_sort(o),
         .source = o->set.begin.from_snapshot,
         .address = o->set.clients.advertise_urls,
         .rule = o->set.place.object_store != NULL && o->set.lead.sync_upload ? RULE_OBJECT

@@ -425,7 +425,7 @@ load_new(struct snapshot_file *f, const char *dir, struct load **out, struct err
 
     *out = NULL;
     l->f = f;
-    l->keys = sort_new(f->env, dir, 0);
+    l->keys = sort_new(f->env, dir, f->sort_memory);
     l->attachments = sort_new(f->env, dir, 0);
     status = read_all(l, error);
     if (status == T4_OK)

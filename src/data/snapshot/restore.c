@@ -155,9 +155,11 @@ snapshot_restore(struct snapshot_file *f, const struct snapshot_restore_options 
 {
     struct restore r = {.f = f, .options = options};
     struct load *l;
-    /* Read the whole file first: if it is refused, the store must stay untouched. */
-    t4_status status = load_new(f, options->dir, &l, error);
+    t4_status status;
 
+    f->sort_memory = options->memory;
+    /* Read the whole file first: if it is refused, the store must stay untouched. */
+    status = load_new(f, options->dir, &l, error);
     *out = (struct snapshot_restored){.was_stored = false};
     if (status == T4_OK) {
         r.accounts = load_accounts(l);

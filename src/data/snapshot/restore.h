@@ -65,6 +65,7 @@ struct snapshot_restore_options {
     struct env *env;
     struct object_store *store; /* belongs to the caller */
     const char *dir;            /* for temporary files */
+    size_t memory;              /* for sorting, before it needs those; 0: the default */
     const char *source;         /* the snapshot's name in messages */
     const char *address;        /* of this server */
     enum commit_rule rule;

@@ -21,6 +21,7 @@ struct snapshot_file {
     uint8_t sha256[SHA256_BYTES];
     struct jump jump; /* zeros: none */
     struct bolt_reader *reader;
+    size_t sort_memory;   /* for load_new(); 0: the default */
     struct load *content; /* from snapshot_read(); or NULL */
 };
 

@@ -41,6 +41,7 @@ struct sort {
     char *dir;
     size_t memory;
     struct sst_sorter sorter; /* the current part */
+    struct block_pool pool;   /* lets the next part use the same memory */
     struct sst_source in_memory;
     struct env_file *file; /* NULL: everything is in memory */
     uint64_t file_end;
@@ -65,6 +66,8 @@ sort_new(struct env *env, const char *dir, size_t memory)
     s->parts_max = s->memory / LARGE_VALUE > PARTS_LEAST
                        ? (uint32_t)(s->memory / LARGE_VALUE)
                        : PARTS_LEAST;
+    blocks_init(&s->pool, s->memory >= SORT_MEMORY ? s->memory : 0);
+    s->sorter.region.pool = &s->pool;
     return s;
 }
 
@@ -80,6 +83,7 @@ sort_free(struct sort *s)
     if (s->file != NULL)
         s->env->close(s->env->state, s->file);
     sst_sorter_free(&s->sorter);
+    blocks_free(&s->pool);
     buffer_free(&s->out);
     buffer_free(&s->large);
     mem_free(s->dir);
@@ -379,6 +383,7 @@ begin_reading(struct sort *s, struct error *error)
     if (s->sorter.n > 0)
         status = end_part(s, error);
     sst_sorter_free(&s->sorter);
+    blocks_free(&s->pool);
     buffer_free(&s->out);
     return status == T4_OK ? begin_merge(s, error) : status;
 }
