@@ -61,9 +61,9 @@ async function readChanges(prefix, routine, signal) {
   const [{ counts }, writes, activity] = await Promise.all([
     readDiff({ from: from.revision, prefix, count_only: true, skip_routine: !routine }, signal),
     readWrites({ prefix, routine, since: from.revision, limit: 5 }, signal),
-    get("/activity", { prefix, buckets: 1 }, signal),
+    optional(get("/activity", { prefix, buckets: 1 }, signal)),
   ]);
-  Object.assign(writes.page, { routine: activity.routine_buckets?.[0], routine_kinds: activity.routine_kinds });
+  Object.assign(writes.page, { routine: activity?.routine_buckets?.[0], routine_kinds: activity?.routine_kinds });
   return { from, prefix, writes, ...counts };
 }
 

@@ -6,6 +6,7 @@ import { escaped } from "./bytes.js";
 import { h } from "./dom.js";
 import { count, num, parseTime, timeTag, when } from "./format.js";
 import { set } from "./router.js";
+import { hasRole, server } from "./session.js";
 import { button } from "./ui.js";
 
 const REVISION = /^(?:r|rev |revision )?(\d[\d,]*)$/i;
@@ -31,7 +32,14 @@ export async function resolve(moment, signal) {
 }
 
 // Like resolve(), but a moment before the kept history stands for the oldest one.
+// Without the role t4:history, the history begins at the last compaction.
 export async function resolveOrOldest(moment, signal) {
+  const floor = hasRole("t4:history") ? 0n : BigInt(server.compacted_revision ?? 0);
+  const found = await resolveInStore(moment, signal).catch(e => (floor && e.status === 403 ? null : Promise.reject(e)));
+  return found && BigInt(found.revision) >= floor ? found : { revision: String(floor), isOldest: true };
+}
+
+async function resolveInStore(moment, signal) {
   const { oldest } = await get("/restore/points", {}, signal);
   // The log starts with the first write. Revision 1 is the empty database before it.
   if (oldest.revision === "2" && (await optional(resolve("1", signal)))) oldest.revision = "1";

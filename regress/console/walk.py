@@ -439,14 +439,16 @@ def new_server(ui, _shop):
             tab.shows("Paused, 1 change")
             tab.lacks(".row")
             tab.press("p")
-            tab.find(".row").click()
-            tab.shows("Created", ".versions")
             put(Rest(server), b"w2\xff", "")
-            tab.page.go_back()
-            expect(tab.find(".row .name")).to_have_text([r"w2\xff", "w1"])
+            expect(tab.find(".row")).to_have_count(2)
             with tab.page.expect_download() as saved:
                 tab.click("Save")
             assert base64.b64decode(json.loads(saved.value.path().read_text().splitlines()[1])["key_base64"]) == b"w2\xff"
+            tab.find(".row").last.click()
+            tab.shows("Created", ".versions")
+            put(Rest(server), "w3", "")
+            tab.page.go_back()
+            expect(tab.find(".row .name")).to_have_text(["w3", r"w2\xff", "w1"])
         with tab.test("on a small phone, Watch shows values, and each item of the menu can be reached"):
             tab.page.set_viewport_size({"width": 375, "height": 553})
             tab.shows("one", ".row .preview")
