@@ -25,7 +25,7 @@ import sitetest
 import t4test
 import values
 from clustertest import Cluster
-from consoletest import TAP, Console, expect, open_browser
+from consoletest import IS_FIREFOX, TAP, Console, expect, open_browser
 from fleettest import Fleet
 from kube import BLOG, BLOG_SECRET, HOSTILE, SECRET, WEB, Kube
 from resttest import Rest, key_path
@@ -377,6 +377,13 @@ def durability(ui, shop):
         ui.shows("The next cleanup can delete")
 
 
+def touch(control):
+    if IS_FIREFOX:  # its simulated tap does not click
+        control.click()
+    else:
+        control.tap()
+
+
 def limited_user(ui, shop):
     with another_tab(ui, shop.server, viewport=PHONE, has_touch=True, is_mobile=True) as tab:
         with tab.test("on a phone, a user without root gets the pages and buttons that work"):
@@ -386,8 +393,8 @@ def limited_user(ui, shop):
             tab.page.screenshot(path=SHOTS / "login.png")
             tab.log_in("tom", "pw")
             tab.shows("keys under /config/")
-            tab.find("[data-page=keys]").tap()
-            tab.find(".row", has_text="release").tap()
+            touch(tab.find("[data-page=keys]"))
+            touch(tab.find(".row", has_text="release"))
             tab.shows("4.12.0", "pre")
             tab.lacks("[data-page=settings], button:text('Delete'), .problem")
             tab.open("keys", prefix="/stock/")

@@ -9,9 +9,12 @@ SPDX-License-Identifier: Apache-2.0
 import contextlib
 import glob
 import os
+import pathlib
 import shutil
 import sys
+import tempfile
 import traceback
+import types
 import urllib.parse
 
 import t4test
@@ -36,6 +39,7 @@ PREFERENCES = {"network.dns.disabled": True, "network.trr.mode": 5, "network.pro
                "browser.download.alwaysOpenPanel": False,  # it would take the keyboard
                # WebDriver BiDi cannot set these for one tab.
                "ui.prefersReducedMotion": 1, "dom.events.testing.asyncClipboard": True}
+DOWNLOADS = tempfile.TemporaryDirectory(prefix="t4test-downloads-")
 FIREFOX_NOISE = (
     # For a screenshot, Playwright adds the style sheet "body {}". The security policy refuses it by this hash.
     "sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCOT+SmwNZWA=",
@@ -59,7 +63,8 @@ expect.set_options(timeout=TIMEOUT_MS)
 @contextlib.contextmanager
 def open_browser(chromium=CHROMIUM):
     with sync_playwright() as playwright, contextlib.closing(
-            playwright.firefox.launch(channel="moz-firefox", executable_path=FIREFOX, firefox_user_prefs=PREFERENCES)
+            playwright.firefox.launch(channel="moz-firefox", executable_path=FIREFOX, firefox_user_prefs=PREFERENCES,
+                                      downloads_path=DOWNLOADS.name)
             if IS_FIREFOX else playwright.chromium.launch(executable_path=chromium, args=FLAGS)) as browser:
         yield browser
 
@@ -74,11 +79,27 @@ class Console:
         self.page = browser.new_page(**{"viewport": {"width": 1200, "height": 720}, "timezone_id": "UTC",
                                         "reduced_motion": "reduce", "ignore_https_errors": tls} | options)
         self.page.set_default_timeout(TIMEOUT_MS)
+        if IS_FIREFOX:
+            self.page.expect_download = self._expect_file
         self.find = self.page.locator
         self.complaints = []
         self.page.on("pageerror", self._on_error)
         self.page.on("console", self._on_message)
         self.page.on("dialog", self._on_dialog)
+
+    @contextlib.contextmanager
+    def _expect_file(self):
+        """Playwright misses Firefox's event for a download, so this waits for the file."""
+        folder, saved = pathlib.Path(DOWNLOADS.name), types.SimpleNamespace()
+        old = set(folder.iterdir())
+        yield saved
+        for _ in t4test.polls(TIMEOUT_MS / 1000):
+            self.page.evaluate("0")  # lets Playwright handle its events
+            new = set(folder.iterdir()) - old
+            if len(new) == 1 and (file := new.pop()).suffix != ".part" and file.stat().st_size:
+                saved.value = types.SimpleNamespace(path=lambda file=file: file, suggested_filename=file.name)
+                return
+        raise AssertionError("no file was downloaded")
 
     def _on_error(self, error):
         text = error.stack or error.message
