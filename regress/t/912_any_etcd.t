@@ -4,7 +4,7 @@
     912_any_etcd.t [SEED...]
 
 Each way must give etcd's keys at every revision, its events, leases, users and roles.
-check-exhaustive runs 20 seeds instead of two.
+check-exhaustive runs 20 seeds instead of two, and a quarter of them on Debian's older etcd.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -127,7 +127,7 @@ class History:
 def accounts(client):
     return ({name: list(auth(client, "UserGet", name=name).roles) for name in auth(client, "UserList").users},
             {name: [(p.permType, p.key, p.range_end) for p in auth(client, "RoleGet", role=name).perm]
-             for name in auth(client, "RoleList").roles})
+             for name in auth(client, "RoleList").roles if name != "root"})  # etcd 3.4 shows none for root
 
 
 def events(client, first, last):
@@ -192,8 +192,9 @@ def mirrored(source, way, mirror):
 
 
 def try_seed(seed):
+    is_old = t4test.EXHAUSTIVE and seed % 4 == 2 and os.path.exists(t4test.ETCD_DEBIAN)
     # A short election timeout allows leases of one second.
-    with mirrortest.etcd("--bcrypt-cost=4", "--heartbeat-interval=10", "--election-timeout=100") as etcd:
+    with mirrortest.etcd("--bcrypt-cost=4", "--heartbeat-interval=10", "--election-timeout=100", debian=is_old) as etcd:
         client, history, login = etcd.start().client, History(etcd.client, seed), []
         with mirrortest.Mirror(etcd.address).start() as early:
             auth(client, "UserAdd", name="root", password=password_of("root"))
