@@ -957,6 +957,29 @@ def diskless_tenant_behind_standby(d):
     yield advice_keeps(d, "blue"), "clearing a tenant names the writes that only its prefix has"
 
 
+@case("single", standby=True, hosted="fleet")
+def switchover_with_forked_sleeper(d):
+    east, west = d.world.sites
+    tenant, = glob.glob(path_of(east.store) + "/db/blue.*")
+    east.stop()
+    copy_tree(tenant, old := d.world.new_name("old"))
+    east.start()
+    d.must("the restart", lambda: serves(d, east.machines[0], "blue"))
+    copied_slot(d, "blue")
+    west.stop()
+    east.stop()
+    empty(tenant)
+    subprocess.run(["cp", "-aT", old, tenant], check=True)
+    east.machines[0].swap_disk()
+    east.start()
+    d.must("a write", lambda: east.machines[0].ask("blue", "/v3/kv/put", {"key": "eA=="}))
+    d.must("its rest", lambda: d.admin("database", "sleep", "blue"))
+    west.start()
+    done = d.world.t4("standby", "switchover", "--object-store=" + west.store, "--timeout=10s")
+    yield done.returncode == 1 and re.search("/db/blue.* does not continue the history", done.stderr) and \
+        not Path(path_of(east.store), "catalog/site").exists(), "a switchover finds a fork in a sleeping tenant before it pauses any writes", done
+
+
 @case("asynchronous", standby=True, hosted="fleet")
 def refused_tenant_behind_standby(d):
     go_back_behind_standby(d, "blue").kill()

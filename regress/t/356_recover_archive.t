@@ -13,6 +13,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 sys.path.insert(0, os.path.join(HERE, "..", "drill"))
 
+from advice import listing  # noqa: E402
 from cases import advice_keeps, case, commands, failed_checks, first_command_works, look, run_cases, serves  # noqa: E402
 from operations import fill_archive, ruin_archive  # noqa: E402
 from sites import path_of  # noqa: E402
@@ -107,6 +108,10 @@ def standby_alone(d):
     west = d.world.other
     last = lose_second_archive(d, west)
     d.world.primary.cut_off()
+    before = listing(path_of(west.store))
+    done = d.world.t4("standby", "promote", "--object-store=" + west.store, "--force", "--accept-loss")
+    yield done.returncode == 1 and "an archive" in done.stderr and listing(path_of(west.store)) == before, \
+        "a promotion notices it before it changes anything", done
     d.world.primary = west
     yield from goes_on_after_first_archive(d, last, west.store)
 
@@ -124,8 +129,7 @@ def segments_are_left(d):
 def segments_are_left_at_standby(d):
     last = lose_second_archive(d, d.world.other, keeps_slots=True)
     d.world.primary.cut_off()
-    for _ in range(3):
-        first_command_works(d, d.world.other.store)
+    yield first_command_works(d, d.world.other.store), "a promotion makes the archive again from its segments"
     store, = look(d, d.world.other.store)["copies"][:1]
     yield store.get("revision", 0) >= last, "the advice makes the whole log readable again", store
 

@@ -303,15 +303,28 @@ print_promotion_loss(const struct site_job *j)
 }
 
 static void
-print_gap(void *job, const char *url, int64_t revision)
+print_gap(void *job, const char *url, enum gap_kind kind, int64_t revision)
 {
     struct site_job *j = job;
 
-    j->n_problems++;
-    command_warn(j->v,
-                 "the log in %s has a gap; a promotion loses all its writes after "
-                 "revision %" PRId64,
-                 url, revision);
+    j->n_problems += kind == GAP_IN_SLOTS;
+    if (kind == GAP_IN_SLOTS) {
+        command_warn(j->v,
+                     "the log in %s has a gap; a promotion loses all its writes after "
+                     "revision %" PRId64,
+                     url, revision);
+    } else if (kind == GAP_IN_ARCHIVES) {
+        command_warn(j->v,
+                     "an archive of the log in %s is lost or damaged; a promotion leaves "
+                     "that database closed",
+                     url);
+    } else { /* main is visited first, and alone */
+        error_set(&j->error, T4_E_CORRUPT,
+                  "an archive of the log in %s is lost or damaged; nothing was changed",
+                  url);
+        error_hint(&j->error, "if the primary's store can be read, run t4 store repair "
+                              "--from-copy; otherwise " RECOVER_HINT);
+    }
 }
 
 /* The lag says nothing about writes that were copied and then lost. */
@@ -320,10 +333,11 @@ refuse_gaps(struct site_job *j)
 {
     struct error why = {0};
 
+    error_clear(&j->error);
     if (promotion_find_gaps(&j->sites, print_gap, j, &why) != T4_OK)
         command_warn(j->v, "cannot check every log for gaps: %s", why.message);
-    if (j->n_problems == 0 || j->flags->accept_loss)
-        return T4_OK;
+    if (j->error.status != T4_OK || j->n_problems == 0 || j->flags->accept_loss)
+        return j->error.status;
     error_set(&j->error, T4_E_INVALID,
               "the standby's store lacks more than its lag says; nothing was changed");
     return error_hint(&j->error, "other copies may have those writes, so " RECOVER_HINT

@@ -560,12 +560,6 @@ promote(struct recovery_plan *p)
                      "Make the standby the primary. Start its servers if they are "
                      "stopped, and keep clients away from the old site.");
     p->replacing = s;
-    /* No repair touches a standby that has lost its primary. */
-    if (own_database(p->standby)->has_archived_slots)
-        s->text = inventory_text(p->inventory,
-                                 "%s The command will stop at the damaged archive. Then "
-                                 "run t4 recover again, which can have it rebuilt.",
-                                 s->text);
     step_word(p, s, "--object-store=%s", p->standby->url);
     step_word(p, s, "--force");
     if (has_gap)

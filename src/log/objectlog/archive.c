@@ -269,6 +269,7 @@ read_archive(struct objectlog *c, const char *key, const struct archive *a,
             (t->segments == accepted || memcmp(t->hash, s->hash, HASH_BYTES) != 0))
             status = objectlog_broken(key, error,
                                       "a segment in it is not the one that was accepted");
+        t->next_slot -= status != T4_OK; /* the slot itself may still have that segment */
     }
     return status;
 }
@@ -626,5 +627,30 @@ objectlog_archive_again(struct objectlog *c, uint64_t term,
     if (status != T4_OK)
         archive_free(a);
     buffer_free(&m.bytes);
+    return status;
+}
+
+/* Readers prefer the longest archive, even if it is damaged, so the old one must go. */
+t4_status
+objectlog_replace_archive(struct objectlog *c, const struct objectlog_tail *t,
+                          struct error *error)
+{
+    struct chain_floor begin = {
+        .next_slot = t->next_slot, .last_index = t->last_index, .term = t->term};
+    const struct chain_floor end = c->manifest.floor;
+    char key[ARCHIVE_KEY_BYTES];
+    struct archive a;
+    struct found old;
+    t4_status status = find(c, t->next_slot, &old, error);
+
+    memcpy(begin.hash, t->hash, HASH_BYTES);
+    if (status == T4_OK || status == T4_E_CORRUPT)
+        status = objectlog_archive_again(c, c->manifest.term, &begin, &end, &a, error);
+    if (status != T4_OK)
+        return status;
+    archive_key(key, old.first, old.last);
+    if (old.any && (old.first != begin.next_slot || old.last + 1 != a.end.next_slot))
+        status = objectlog_remove(c, (struct t4_slice[]){slice_str(key)}, 1, error);
+    archive_free(&a);
     return status;
 }

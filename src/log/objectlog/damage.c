@@ -10,6 +10,7 @@
 
 #include "base/crc32c.h"
 #include "log/objectlog/objectlog_int.h"
+#include "log/objectlog/survey.h"
 
 #define MARK "lost-end" /* the first half of a marked fence's put id */
 #define MARK_BYTES (sizeof MARK - 1)
@@ -154,4 +155,25 @@ objectlog_give_up_end(struct objectlog *c, struct segment *fence, struct error *
     }
     buffer_free(&object);
     return status;
+}
+
+t4_status
+objectlog_mend_archives(struct objectlog *c, struct error *error)
+{
+    for (uint64_t mended = UINT64_MAX;;) {
+        struct log_survey s = {};
+        t4_status status = survey_log(c, nullptr, nullptr, &s, error);
+        bool is_lost = status == T4_OK && s.end == END_LOST_ARCHIVE;
+
+        if (is_lost)
+            status = s.has_archived_slots && s.tail.next_slot != mended
+                         ? objectlog_replace_archive(c, &s.tail, error)
+                         : T4_E_CORRUPT;
+        else if (status == T4_OK && mended == UINT64_MAX)
+            status = T4_E_NOTFOUND;
+        mended = s.tail.next_slot;
+        log_survey_free(&s);
+        if (status != T4_OK || !is_lost)
+            return status;
+    }
 }

@@ -35,6 +35,12 @@ bool saved_slot_key_parse(struct t4_slice key, uint64_t *slot);
 [[nodiscard]] t4_status objectlog_fence_old_slot(struct objectlog *c, uint64_t slot,
                                                  struct error *error);
 
+/*
+ * Makes the lost archives after the newest checkpoint again from their slots.  NOTFOUND: none is
+ * lost.  CORRUPT: a slot is gone too.
+ */
+[[nodiscard]] t4_status objectlog_mend_archives(struct objectlog *c, struct error *error);
+
 /* The slot at which the last objectlog_read() has failed with CORRUPT, or 0. */
 uint64_t objectlog_failed_slot(const struct objectlog *c);
 

@@ -184,6 +184,10 @@ t4_status objectlog_accept_decoded(struct objectlog *c, const char *key,
 /* Reads archives from t->next_slot at least up to the manifest's floor. */
 t4_status objectlog_read_archives(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
                                   struct objectlog_tail *t, struct error *error);
+/* Makes an archive from the slots, for a reader that has failed at *t. */
+[[nodiscard]] t4_status objectlog_replace_archive(struct objectlog *c,
+                                                  const struct objectlog_tail *t,
+                                                  struct error *error);
 /* INVALID: the reader needs a part of the log below the manifest's `archive`. */
 t4_status objectlog_expired(const struct objectlog *c, struct error *error);
 t4_status objectlog_damaged(const char *key, t4_status status, struct error *error);

@@ -32,6 +32,7 @@ static t4_status
 look_for_gap(struct visit *v, struct error *error)
 {
     const struct gap_search *search = v->pass->arg;
+    const struct manifest_object *m = objectlog_manifest(v->own);
     struct log_survey s = {};
     struct slot_range e;
     bool has_gap;
@@ -45,15 +46,20 @@ look_for_gap(struct visit *v, struct error *error)
         if (has_gap && env_now_ns(v->pass->sites->env) - v->since_ns < IN_FLIGHT_NS)
             return error_set(error, T4_E_BUSY, "the log in %s has a gap",
                              url_of_log(v->own));
-        if (has_gap || !reaches_lock(v->own))
+        if (has_gap || m->floor.next_slot > m->newest.place.next_slot ||
+            !reaches_lock(v->own))
             status = survey_log(v->own, nullptr, nullptr, &s, error);
+        if (status == T4_OK && s.end == END_LOST_ARCHIVE && !s.has_archived_slots)
+            search->found(
+                search->arg, url_of_log(v->own),
+                v->branch != nullptr || v->is_tenant ? GAP_IN_ARCHIVES : GAP_IN_MAIN, 0);
         /* A copier also takes fences and void segments from behind a free slot of the primary. */
         if (status == T4_OK && !log_is_broken(&s) &&
             (s.by_lock.slot > 0 || (s.pending.slot > 0 && s.tail.next_slot < v->noted)))
-            search->found(search->arg, url_of_log(v->own), s.tail.revision);
+            search->found(search->arg, url_of_log(v->own), GAP_IN_SLOTS, s.tail.revision);
     }
     log_survey_free(&s);
-    /* The promotion itself reports damage, and leaves that database closed. */
+    /* The promotion itself reports other damage, and leaves that database closed. */
     return status == T4_E_CORRUPT || status == T4_E_NOTFOUND ? T4_OK : status;
 }
 

@@ -8,8 +8,14 @@
 
 #include "sites/switchover/switchover.h"
 
-/* Gets a database's store, and the last revision that a promotion would keep.  Any thread. */
-typedef void gap_fn(void *arg, const char *url, int64_t revision);
+enum gap_kind {
+    GAP_IN_SLOTS,    /* a promotion gives up what follows */
+    GAP_IN_ARCHIVES, /* a promotion leaves that branch or tenant closed */
+    GAP_IN_MAIN      /* the same in main's archives, so a promotion could not finish */
+};
+
+/* Gets a database's store, and for slots the last revision before the gap.  Any thread. */
+typedef void gap_fn(void *arg, const char *url, enum gap_kind kind, int64_t revision);
 /* Names each log of the standby `own` that has lost entries.  Call it before promotion_run(). */
 t4_status promotion_find_gaps(const struct sites *s, gap_fn *found, void *arg,
                               struct error *error);

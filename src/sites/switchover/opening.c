@@ -11,6 +11,7 @@
 #include "format/entry.h"
 #include "format/jump.h"
 #include "log/leadership/recovery.h"
+#include "log/objectlog/damage.h"
 #include "sites/switchover/pass.h"
 
 #define LATE_SWAPS_MOST 1000
@@ -141,6 +142,10 @@ open_or_note_damage(struct visit *v, struct error *error)
     bool has_log = false;
     struct error why;
 
+    if (status == T4_E_CORRUPT && objectlog_lock(v->own)->move == MOVE_STANDBY &&
+        objectlog_refresh_manifest(v->own, &why) == T4_OK &&
+        objectlog_mend_archives(v->own, &why) == T4_OK)
+        status = open_with_jump(v, error);
     if ((status != T4_E_CORRUPT && status != T4_E_NOTFOUND) ||
         v->pass->hold->site.role != SITE_OPENING || (v->branch == NULL && !v->is_tenant))
         return status;

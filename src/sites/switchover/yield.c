@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "base/hints.h"
+#include "format/copies.h"
 #include "format/removals.h"
 #include "log/leadership/recovery.h"
 #include "log/objectlog/hosted.h"
@@ -354,6 +355,53 @@ check_no_missing_branch(struct visit *v, struct error *error)
     return status;
 }
 
+/*
+ * The copier looks at a sleeping database only once an hour, so its report may lack a fork.  Each
+ * segment has the hash of the one before, so the copy's last one stands for all.  The primary's
+ * manifest is read last, because it says which slots may be gone.
+ */
+static t4_status
+check_no_fork(struct visit *v, const struct slot_range *e, struct error *error)
+{
+    const struct manifest_object *own = objectlog_manifest(v->own),
+                                 *other = objectlog_manifest(v->other);
+    struct buffer copy = {}, original = {};
+    struct segment s = {.fence = true};
+    uint64_t slot = e->free;
+    t4_status status = T4_OK;
+    bool is_lost = false, differs = false;
+
+    while (status == T4_OK && s.fence && slot > e->first)
+        if ((status = fetch_slot(v->own, --slot, &copy, error)) == T4_OK)
+            status = segment_decode(buffer_slice(&copy), &s);
+    if (status == T4_OK && !s.fence) {
+        status = fetch_slot(v->other, slot, &original, error);
+        is_lost = status == T4_E_NOTFOUND;
+        differs = status == T4_OK &&
+                  segment_decode(buffer_slice(&original), &s) == T4_OK &&
+                  !slice_equal(buffer_slice(&copy), buffer_slice(&original));
+    }
+    buffer_free(&copy);
+    buffer_free(&original);
+    /* The exact comparison reports damage, if it lasts. */
+    if (object_is_passing(status) || status == T4_E_CANCELLED ||
+        (status = objectlog_refresh_manifest(v->other, error)) != T4_OK)
+        return status;
+
+    const struct copy_summary a = copy_of_manifest(own), b = copy_of_manifest(other);
+
+    if (slot < other->floor.next_slot)
+        is_lost = differs = false;
+    differs |= copies_compare(&a, &b).relation == COPY_FORKED;
+    if (!differs && !is_lost)
+        return T4_OK;
+    /* A leader uploads a lost segment again. */
+    error_set(error, differs ? T4_E_INVALID : T4_E_BUSY,
+              "%s does not continue the history of its copy %s", url_of_log(v->other),
+              url_of_log(v->own));
+    return error_hint(error, "each may have writes that the other lacks; " RECOVER_HINT);
+}
+
 /* Waits for what the primary had at the first call, so that writes pause only briefly. */
 t4_status
 await_recent_copy(struct visit *v, struct error *error)
@@ -372,7 +420,7 @@ await_recent_copy(struct visit *v, struct error *error)
     }
     if (status == T4_OK)
         status = find_copied_end(v, &e, error);
-    if (status != T4_OK)
+    if (status != T4_OK || (status = check_no_fork(v, &e, error)) != T4_OK)
         return status;
     return e.free < v->noted || objectlog_manifest(v->own)->newest.index < v->noted_index
                ? not_copied(v, error)
