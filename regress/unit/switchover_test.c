@@ -316,7 +316,6 @@ enum obstacle {
     NO_SERVER, /* these are waited for */
     MOVING,
     MUST_FENCE,
-    OLD_FORMAT,
     STRANGER,
     OBSTACLES
 };
@@ -343,8 +342,7 @@ a_switchover_that_could_lose_writes_is_undone(void **state)
         d->lock.rule = k == LOCAL_RULE ? RULE_LOCAL : RULE_OBJECT;
         d->lock.n_members = k == MEMBERS ? 2 : 0;
         d->lock.member[0] = d->lock.member[1] = (struct lock_member){1, 1};
-        d->lock.data_format =
-            k == OLD_FORMAT ? DATA_FORMAT_STANDBY - 1 : DATA_FORMAT_NEWEST;
+        d->lock.data_format = DATA_FORMAT_NEWEST;
         d->lock.cluster_id += k == STRANGER;
         lock_sign(&d->lock, k == REPAIRED ? BY_REPAIR : BY_SERVER, "a:1");
         k == MOVING ? db_mark(d, MOVE_BEGUN) : db_put_lock(d);

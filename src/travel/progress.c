@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/env/pause.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/units.h"
@@ -24,18 +25,9 @@
 void
 travel_pause(const struct travel_context *c, uint64_t ns)
 {
-    struct condition never;
-    struct mutex lock;
-
-    mutex_init(&lock);
-    condition_init(&never);
-    mutex_lock(&lock);
     for (uint64_t i = 0; i < ns && !(c->cancelled != NULL && *c->cancelled);
          i += PAUSE_SLICE_NS)
-        condition_wait_for(&never, &lock, PAUSE_SLICE_NS);
-    mutex_unlock(&lock);
-    condition_destroy(&never);
-    mutex_destroy(&lock);
+        thread_pause(PAUSE_SLICE_NS);
 }
 
 /* --- the record --------------------------------------------------------------------- */

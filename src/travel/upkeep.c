@@ -5,6 +5,7 @@
  */
 #include <inttypes.h>
 
+#include "base/env/pause.h"
 #include "base/hints.h"
 #include "data/verify/verify.h"
 #include "travel/travel_int.h"
@@ -15,22 +16,6 @@
 /* Lower than the command's, because the server has clients to serve. */
 #define VERIFY_REQUESTS 2u
 #define VERIFY_SORT_BYTES (8u << 20)
-
-/* node_checkpoint() returns at once until the checkpointer has heard of the upload. */
-static void
-pause_briefly(void)
-{
-    struct condition never;
-    struct mutex lock;
-
-    mutex_init(&lock);
-    condition_init(&never);
-    mutex_lock(&lock);
-    condition_wait_for(&never, &lock, CHECKPOINT_POLL_NS);
-    mutex_unlock(&lock);
-    condition_destroy(&never);
-    mutex_destroy(&lock);
-}
 
 t4_status
 travel_checkpoint(const struct travel_context *c, const struct travel_request *q,
@@ -62,7 +47,8 @@ travel_checkpoint(const struct travel_context *c, const struct travel_request *q
         if (c->env->boot_ns(c->env->state) - began > CHECKPOINT_WAIT_NS)
             return error_set(error, T4_E_TIMEOUT,
                              "the checkpoint is not done after 10 minutes");
-        pause_briefly();
+        /* node_checkpoint() returns at once until the checkpointer has heard of the upload. */
+        thread_pause(CHECKPOINT_POLL_NS);
     }
 }
 

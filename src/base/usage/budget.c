@@ -7,7 +7,7 @@
 
 #include "base/assert.h"
 #include "base/bounds.h"
-#include "base/env/thread.h"
+#include "base/env/pause.h"
 #include "base/shortage.h"
 #include "base/units.h"
 #include "base/usage/usage_int.h"
@@ -111,19 +111,10 @@ budget_extend(struct budget *b)
 void
 budget_await(struct usage_account *a, uint64_t bytes, uint64_t *patience_ns)
 {
-    struct condition never;
-    struct mutex lock;
-
-    mutex_init(&lock);
-    condition_init(&never);
-    mutex_lock(&lock);
     while (*patience_ns > 0 && !usage_has_room(a, USAGE_WORK_MEMORY, bytes)) {
-        condition_wait_for(&never, &lock, POLL_NS);
+        thread_pause(POLL_NS);
         *patience_ns -= *patience_ns < POLL_NS ? *patience_ns : POLL_NS;
     }
-    mutex_unlock(&lock);
-    condition_destroy(&never);
-    mutex_destroy(&lock);
 }
 
 void

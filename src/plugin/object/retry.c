@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/env/pause.h"
 #include "base/units.h"
 #include "plugin/object/object_int.h"
 
@@ -78,20 +79,11 @@ deserves_retry(const struct retry *r, t4_status status)
 static void
 pause_until_cancelled(const struct object_store *s, uint64_t ns)
 {
-    struct mutex lock;
-    struct condition never;
-
-    mutex_init(&lock);
-    condition_init(&never);
-    mutex_lock(&lock);
     for (uint64_t tick; ns > 0 && !__atomic_load_n(s->cancel, __ATOMIC_ACQUIRE);
          ns -= tick) {
         tick = ns < TICK_NS ? ns : TICK_NS;
-        condition_wait_for(&never, &lock, tick);
+        thread_pause(tick);
     }
-    mutex_unlock(&lock);
-    condition_destroy(&never);
-    mutex_destroy(&lock);
 }
 
 bool

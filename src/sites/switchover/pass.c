@@ -5,10 +5,11 @@
  */
 #include <stdio.h>
 
-#include "base/env/thread.h"
+#include "base/env/pause.h"
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/usage/workers.h"
 #include "log/leadership/recovery.h"
 #include "sites/switchover/pass.h"
 
@@ -53,18 +54,9 @@ sites_new_id(const struct sites *s)
 void
 sites_pause(const struct sites *s, uint64_t ns, const char *what)
 {
-    struct condition never;
-    struct mutex lock;
-
     if (s->waiting != NULL)
         s->waiting(s->arg, what);
-    mutex_init(&lock);
-    condition_init(&never);
-    mutex_lock(&lock);
-    condition_wait_for(&never, &lock, ns);
-    mutex_unlock(&lock);
-    condition_destroy(&never);
-    mutex_destroy(&lock);
+    thread_pause(ns);
 }
 
 /* --- the site ----------------------------------------------------------------------- */
@@ -210,8 +202,7 @@ struct family {
     const struct pass *pass;
     struct object_store *own, *other;
     struct relative *at;
-    size_t n;
-    _Atomic size_t next;
+    size_t n, generation; /* the first relative of the one that is being visited */
     _Atomic bool has_failed;
     struct error first; /* whoever sets has_failed writes it */
 };
@@ -336,34 +327,16 @@ visit_relative(struct family *f, struct relative *r, struct error *error)
     return status;
 }
 
-static void *
-visit_relatives(void *family)
+static void
+visit_in_generation(void *family, size_t i)
 {
     struct family *f = family;
+    struct error error = {};
 
-    for (size_t i; !f->has_failed && (i = f->next++) < f->n;) {
-        struct error error = {0};
-
-        error.status = visit_relative(f, &f->at[i], &error);
-        if (error.status != T4_OK && !atomic_exchange(&f->has_failed, true))
-            f->first = error;
-    }
-    return NULL;
-}
-
-/* Visits the relatives from `first` on.  Each silent server takes many seconds to wait for. */
-static void
-visit_generation(struct family *f, size_t first)
-{
-    size_t most = is_tenant(f) ? TENANT_BRANCH_THREADS : BRANCH_THREADS, n = 0;
-    struct thread helper[BRANCH_THREADS];
-
-    f->next = first;
-    while (f->pass->sites->uses_threads && n + 1 < most && first + n + 1 < f->n)
-        thread_start_or_run(&helper[n++], "t4-site-branch", visit_relatives, f);
-    visit_relatives(f);
-    while (n > 0)
-        thread_join(&helper[--n]);
+    if (!f->has_failed &&
+        (error.status = visit_relative(f, &f->at[f->generation + i], &error)) != T4_OK &&
+        !atomic_exchange(&f->has_failed, true))
+        f->first = error;
 }
 
 static t4_status
@@ -371,10 +344,15 @@ visit_family(void *pass, struct object_store *own, struct object_store *other,
              struct error *error)
 {
     struct family f = {.pass = pass, .own = own, .other = other};
+    /* Each silent server takes many seconds to wait for. */
+    uint32_t threads = !f.pass->sites->uses_threads ? 1
+                       : is_tenant(&f)              ? TENANT_BRANCH_THREADS
+                                                    : BRANCH_THREADS;
 
     add_relative(&f, (struct relative){.is_production = true});
     for (size_t i = 0; !f.has_failed && i < f.n;) {
-        visit_generation(&f, i);
+        f.generation = i;
+        workers_each("t4-site-branch", threads, f.n - i, visit_in_generation, &f);
         for (size_t end = f.n; !f.has_failed && i < end; i++)
             add_children(&f, i);
     }

@@ -291,19 +291,6 @@ find_copied_end(struct visit *v, struct slot_range *e, struct error *error)
     return status == T4_E_CORRUPT ? not_copied(v, error) : status;
 }
 
-static t4_status
-check_can_yield(struct objectlog *c, bool can_be_hosted, struct error *error)
-{
-    const struct lock_object *lock = objectlog_lock(c);
-
-    if (lock->data_format >= DATA_FORMAT_STANDBY ||
-        (can_be_hosted && (lock->released || lock_is_hosted(lock))))
-        return objectlog_check_role(c, USE_WRITE, error);
-    error_set(error, T4_E_INVALID, "a switchover needs data format %u, and %s has %u",
-              DATA_FORMAT_STANDBY, url_of_log(c), lock->data_format);
-    return error_hint(error, "upgrade its servers, which raises the format");
-}
-
 /* The last one counts.  Only one child can replace its parent, so no two threads write at once. */
 t4_status
 find_production(struct visit *v, struct error *error)
@@ -412,7 +399,7 @@ await_recent_copy(struct visit *v, struct error *error)
     if (status != T4_OK || lock_is_retired(objectlog_lock(v->other)))
         return status;
     find_production(v, error);
-    status = check_can_yield(v->other, v->is_tenant || v->branch != NULL, error);
+    status = objectlog_check_role(v->other, USE_WRITE, error);
     if (status == T4_OK && v->noted == 0 &&
         (status = find_chain_end(v->other, &e, error)) == T4_OK) {
         v->noted = e.free;

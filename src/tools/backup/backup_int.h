@@ -71,12 +71,13 @@ t4_status backup_get_state(struct backup *b, struct object_store *s,
 
 /*
  * each.c.  Runs fn on several threads for the index's entries, except the catalog.  An entry that
- * it puts off does not count as done.
+ * it puts off does not count as done, and a second run takes only those.
  */
 typedef t4_status backup_entry_fn(void *arg, struct backup_entry *e, struct error *error);
-void backup_each(struct backup *b, backup_entry_fn *fn, void *arg);
-void backup_each_put_off(struct backup *b, backup_entry_fn *fn, void *arg);
+void backup_each(struct backup *b, backup_entry_fn *fn, void *arg, bool is_second);
 void backup_tell(struct backup *b, const char *database, const struct error *what);
+[[gnu::format(printf, 3, 4)]] void backup_warn(struct backup *b, const char *database,
+                                               const char *format, ...);
 
 /* index.c.  Number 0 is the unfinished backup. */
 void backup_index_sort(struct backup_index *x);

@@ -3,6 +3,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <stdarg.h>
+
 #include "base/usage/workers.h"
 #include "tools/backup/backup_int.h"
 
@@ -24,6 +26,18 @@ backup_tell(struct backup *b, const char *database, const struct error *what)
     mutex_unlock(&b->lock);
 }
 
+void
+backup_warn(struct backup *b, const char *database, const char *format, ...)
+{
+    struct error note = {};
+    va_list ap;
+
+    va_start(ap, format);
+    vsnprintf(note.message, sizeof note.message, format, ap);
+    va_end(ap);
+    backup_tell(b, database, &note);
+}
+
 static void
 take_entry(void *team, size_t database)
 {
@@ -43,24 +57,12 @@ take_entry(void *team, size_t database)
     mutex_unlock(&b->lock);
 }
 
-static void
-run_team(struct backup *b, backup_entry_fn *fn, void *arg, bool is_second)
+void
+backup_each(struct backup *b, backup_entry_fn *fn, void *arg, bool is_second)
 {
     b->result.counts.all = b->index.n - 1;
     workers_each("t4-backup", THREADS, b->index.n - 1, take_entry,
                  &(struct team){b, fn, arg, is_second});
-}
-
-void
-backup_each(struct backup *b, backup_entry_fn *fn, void *arg)
-{
-    run_team(b, fn, arg, false);
-}
-
-void
-backup_each_put_off(struct backup *b, backup_entry_fn *fn, void *arg)
-{
-    run_team(b, fn, arg, true);
 }
 
 static t4_status
@@ -83,6 +85,6 @@ backup_verify(struct backup *b, struct error *error)
         return status;
     if (verify_entry(b, b->index.at, error) != T4_OK)
         backup_tell(b, FLEET_CATALOG, error);
-    backup_each(b, verify_entry, b);
+    backup_each(b, verify_entry, b, false);
     return T4_OK;
 }

@@ -196,28 +196,13 @@ reserve_prefix(struct restoration *z, struct backup_pair *p, struct error *error
     return status;
 }
 
-static void
-warn_of_new_parent(const struct backup_pair *p, const char *database)
-{
-    const struct name_list names = pair_outside_branches(p);
-    struct error note = {0};
-
-    if (names.n == 0)
-        return;
-    error_set(
-        &note, T4_E_INVALID,
-        "its outside branches (%s) find their inherited files with --parent-store=%s",
-        names.text, object_url(p->live));
-    note.status = T4_OK;
-    backup_tell(p->backup, database, &note);
-}
-
 static t4_status
 fill_prefix(struct restoration *z, struct backup_pair *p, const struct backup_entry *e,
             struct error *error)
 {
     struct backup *b = z->backup;
     t4_status status = read_restored_lock(z, p, error);
+    struct name_list outside;
 
     if (status != T4_E_NOTFOUND)
         return status;
@@ -228,8 +213,11 @@ fill_prefix(struct restoration *z, struct backup_pair *p, const struct backup_en
                           catalog_claim(b->options.fleet_url, p->live), false, error);
     if (status == T4_OK)
         status = backup_revive(p, &z->mark, e->id == 0 ? &b->records : NULL, error);
-    if (status == T4_OK)
-        warn_of_new_parent(p, e->name);
+    if (status == T4_OK && (outside = pair_outside_branches(p)).n > 0)
+        backup_warn(
+            b, e->name,
+            "its outside branches (%s) find their inherited files with --parent-store=%s",
+            outside.text, object_url(p->live));
     return status;
 }
 
@@ -302,7 +290,7 @@ backup_restore(struct backup *b, struct error *error)
     if (status == T4_OK)
         status = reserve_prefix(&z, &catalog, error);
     if (status == T4_OK)
-        backup_each(b, restore_entry, &z);
+        backup_each(b, restore_entry, &z, false);
     if (status == T4_OK && b->result.counts.failed > 0 &&
         !b->options.set->lead.accept_loss) {
         error_set(error, T4_E_CORRUPT,
@@ -563,21 +551,6 @@ repeat_beside(struct restoration *z, struct backup_one *one, const struct record
     return status;
 }
 
-static void
-warn_of_branches(struct backup *b, const struct backup_one *one,
-                 const struct backup_entry *e)
-{
-    struct error warning = {0};
-
-    if (e->branches == 0 || strchr(one->name, '/') != NULL)
-        return;
-    error_set(
-        &warning, T4_OK,
-        "its branches are left out; --only=%s/BRANCH with --as restores one of them",
-        one->name);
-    backup_tell(b, one->name, &warning);
-}
-
 static t4_status
 write_beside(struct restoration *z, struct backup_one *one, struct backup_pair *saved,
              const struct database_image *d, const struct stored_records *now,
@@ -613,7 +586,11 @@ restore_beside(struct restoration *z, struct backup_one *one,
         (status = independent_choose(&saved, one->name, &d, error)) == T4_OK) {
         one->saved_revision = d->revision;
         z->jump.known = e->highest_revision;
-        warn_of_branches(z->backup, one, e);
+        if (e->branches > 0 && strchr(one->name, '/') == nullptr)
+            backup_warn(z->backup, one->name,
+                        "its branches are left out; --only=%s/BRANCH with --as restores "
+                        "one of them",
+                        one->name);
         status = note_namesakes(z, now, r, error);
     }
     if (status == T4_OK)

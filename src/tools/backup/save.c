@@ -31,14 +31,6 @@ struct listed_lock {
 
 static const uint8_t no_stamp[HASH_BYTES];
 
-static bool
-ends_with(const struct buffer *key, const char *end)
-{
-    size_t n = strlen(end);
-
-    return key->len >= n && memcmp(key->data + key->len - n, end, n) == 0;
-}
-
 /*
  * Hashes the tags of all locks and registries, which takes one request.  A write needs a lock,
  * a fork changes a registry, and both have counters.  So while the locks are released, an equal
@@ -57,9 +49,12 @@ take_stamp(struct backup_pair *p, const char *key, uint8_t stamp[HASH_BYTES],
     while ((status = copier_list_next(p->backup->requests, &l, error)) == T4_OK &&
            !l.has_ended &&
            slice_compare(buffer_slice(&l.key), slice_str(LOCK_KEY)) <= 0) {
-        if (!ends_with(&l.key, LOCK_KEY) && !ends_with(&l.key, REGISTRY_KEY))
+        struct t4_slice name = branch_relative_key(buffer_slice(&l.key));
+        bool is_lock = slice_equal(name, slice_str(LOCK_KEY));
+
+        if (!is_lock && !slice_equal(name, slice_str(REGISTRY_KEY)))
             continue;
-        if (ends_with(&l.key, LOCK_KEY)) {
+        if (is_lock) {
             struct listed_lock lock = {0};
 
             branch_folder_parse(buffer_slice(&l.key), &lock.folder);
@@ -87,12 +82,9 @@ static bool
 pass_on_news(void *waiter, const char *news)
 {
     const struct waiter *w = waiter;
-    struct error note = {0};
 
-    if (news != NULL) {
-        error_set(&note, T4_OK, "%s", news);
-        backup_tell(w->backup, w->database, &note);
-    }
+    if (news != NULL)
+        backup_warn(w->backup, w->database, "%s", news);
     return true; /* backup_cancel() fails the next request */
 }
 
@@ -300,22 +292,6 @@ save_pair(struct backup_pair *p, struct backup_entry *e, struct backup_locks *lo
     return status;
 }
 
-static void
-warn_of_outside_data(const struct backup_pair *p, const char *database)
-{
-    const struct name_list names = pair_outside_branches(p);
-    struct error note = {0};
-
-    if (names.n == 0)
-        return;
-    error_set(&note, T4_E_INVALID,
-              "the backup has what its outside branches (%s) inherit, but not their own "
-              "data",
-              names.text);
-    note.status = T4_OK;
-    backup_tell(p->backup, database, &note);
-}
-
 static t4_status
 save_entry(void *saving, struct backup_entry *entry, struct error *error)
 {
@@ -326,14 +302,18 @@ save_entry(void *saving, struct backup_entry *entry, struct error *error)
     struct backup_entry e = *entry;
     struct backup_locks *locks = &b->locks[entry - b->index.at];
     t4_status status = pair_open_live(&p, r, error);
+    struct name_list outside;
     bool is_due;
 
     if (status == T4_OK)
         status = save_pair(&p, &e, locks, s->asked_ns, error);
     if (status != T4_OK || !locks->is_put_off)
         buffer_free(&locks->listed);
-    if (status == T4_OK)
-        warn_of_outside_data(&p, e.name);
+    if (status == T4_OK && (outside = pair_outside_branches(&p)).n > 0)
+        backup_warn(b, e.name,
+                    "the backup has what its outside branches (%s) inherit, but not "
+                    "their own data",
+                    outside.text);
     pair_close(&p);
     if (status != T4_OK && (status == T4_E_CORRUPT || object_lacks_folder(error)) &&
         member_bool(r->json, "forced"))
@@ -476,9 +456,9 @@ backup_save(struct backup *b, struct error *error)
         status = save_catalog(&s, error);
     if (status == T4_OK) {
         b->locks = mem_zalloc(x->n * sizeof *b->locks);
-        backup_each(b, save_entry, &s);
+        backup_each(b, save_entry, &s, false);
         s.asked_ns = env_now_ns(b->env);
-        backup_each_put_off(b, save_entry, &s);
+        backup_each(b, save_entry, &s, true);
         mem_free(b->locks);
         b->locks = NULL;
         status = backup_write_index(b, x->number, error);

@@ -239,12 +239,10 @@ pair_load(struct backup_pair *p, const struct backup_entry *e, struct error *err
 
     if (e->saved_in == 0)
         return error_set(error, T4_E_CORRUPT, "no backup has been able to read it");
-    if (e->saved_in != p->backup->index.number) {
-        error_set(error, T4_OK,
-                  "this backup could not read it, and has its state of backup %" PRIu64,
-                  e->saved_in);
-        backup_tell(p->backup, e->name, error);
-    }
+    if (e->saved_in != p->backup->index.number)
+        backup_warn(p->backup, e->name,
+                    "this backup could not read it, and has its state of backup %" PRIu64,
+                    e->saved_in);
     status = pair_open_copy(p, e, error);
     return status == T4_OK ? pair_read_image(p, e, error) : status;
 }
