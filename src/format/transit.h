@@ -1,5 +1,5 @@
 /*
- * transit.h - the state of an online move, and its mark in a lock.
+ * transit.h - the state of a move, and the mark of an online one in a lock.
  *
  * The object lies in the old store, beside the lock of main, of a catalog or of a tenant, and
  * covers their branches.  Pure functions, any thread.

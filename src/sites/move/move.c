@@ -374,6 +374,9 @@ attempt_move(struct move *m, struct error *error)
         status = copy_and_decide(m, error);
         if (look(m, &is_decided, &why) != T4_OK)
             return status != T4_OK ? status : (*error = why).status;
+        if (!is_decided && status == T4_OK) /* I8 */
+            return error_set(error, T4_E_BUSY, "%s does not show its object " TRANSIT_KEY,
+                             source_url(m));
         if (!is_decided)
             return status;
     }
