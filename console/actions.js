@@ -58,7 +58,7 @@ const scopeOf = ({ keys, prefix, object, namespace }) => [
 export const planOf = (path, body, dryRun) =>
   post(path, body, dryRun ? { ...PLAN_QUERY, dry_run: true } : { limit: 1, preview: 0 });
 
-export function report(verb, plan, target) {
+function report(verb, plan, target) {
   if (!plan.revision)
     return toast(["Nothing was written, because no key", scopeOf(target), " would change.", skippedNote(plan)]);
   const deletes = plan.deletes ? `, which deleted ${num(plan.deletes)}` : "";

@@ -4,7 +4,7 @@
 
 const RAW = /([\udc80-\udcff])/u;
 const encoder = new TextEncoder();
-const HEX = Array.from({ length: 256 }, (_, n) => n.toString(16).padStart(2, "0"));
+const hex = n => n.toString(16).padStart(2, "0");
 
 // A "binary" string has one character for each byte, like the result of atob().
 const SEQUENCE =
@@ -48,12 +48,7 @@ export const toBinary = text => binaryOf(toBytes(text));
 export const fromBase64 = base64 => fromBinary(atob(base64));
 export const toBase64 = text => btoa(toBinary(text));
 
-// Two digits for each byte, between `before` and `after`.
-export function toHex(binary, before, after = "") {
-  let text = "";
-  for (let i = 0; i < binary.length; i++) text += before + HEX[binary.charCodeAt(i)] + after;
-  return text;
-}
+const toHex = (binary, prefix) => Array.from(binary, c => prefix + hex(c.charCodeAt(0))).join("");
 
 const byteOf = digits => String.fromCharCode(Number.parseInt(digits, 16));
 export const toPercent = text => toBinary(text).replace(/[^\w/:,.~-]/g, c => toHex(c, "%"));

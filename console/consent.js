@@ -51,6 +51,9 @@ export async function consent({ controls, preview, ...dialog }) {
   ask({ ...dialog, fields: [notice, controls?.(refresh), body], submit });
   const form = body.closest("form");
   const ok = $(":scope > .actions .primary", form);
+  // A held key or the second half of a double click was not meant for this preview.
+  ok.addEventListener("keydown", e => e.repeat && e.key === "Enter" && e.preventDefault());
+  ok.addEventListener("click", e => e.detail > 1 && e.preventDefault());
   draw(shown.body);
   // Enter confirms an everyday write at once. Otherwise reading starts at the top.
   const isRoutine = shown.write && !shown.warning && !dialog.danger && !$("input", form);

@@ -5,7 +5,7 @@ import { commonEnds, hunksOf } from "./align.js";
 import { plainLines, toBinary } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { count } from "./format.js";
-import { DUMP_BYTES, hexLine, indented, isBinary, isJson } from "./value.js";
+import { DUMP_BYTES, hexDump, indented, isBinary, isJson } from "./value.js";
 
 export const SIGN = { created: "+", updated: "~", deleted: "−" };
 const CONTEXT = 3; // rows
@@ -88,7 +88,7 @@ function compareBytes(values) {
   return {
     sides: dumps.map(dump => sideOf(dump.rows)),
     hunks,
-    draw: ({ rows, starts }, i) => hexLine(rows[i], starts[i], Math.max(a.length, b.length)),
+    draw: ({ rows, starts }, i) => hexDump(rows[i], starts[i], Math.max(a.length, b.length)),
     size: ({ starts }, from, to, what) => count(starts[to] - starts[from], `${what} byte`),
   };
 }

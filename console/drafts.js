@@ -5,7 +5,7 @@ import { storageKey } from "./place.js";
 import { me, withStorage } from "./session.js";
 import { button, toast } from "./ui.js";
 
-const STORED = storageKey(`t4-drafts ${me.user ?? ""}`);
+const STORED = storageKey(`t4-unsaved ${me.user ?? ""}`);
 const texts = new Map(withStorage(storage => JSON.parse(storage.getItem(STORED))));
 let latest = null;
 

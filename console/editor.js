@@ -18,15 +18,18 @@ export function editor({ value, label, colors, onchange, onsave }) {
   let index = 0;
   let shownText = ""; // what show() put into the field
   let coloredLines = [];
+  let found = -1; // where the last match is in the whole text
+  let match = null; // its selection(). While that lasts, Enter finds the next one
   const area = h("textarea", {
     spellcheck: "false",
     autocapitalize: "none",
     "aria-label": label,
     oninput: read,
     onkeydown(e) {
-      if (e.key !== "Enter" || !(e.ctrlKey || e.metaKey)) return;
-      e.preventDefault();
-      if (!e.repeat) onsave();
+      if (e.key === "Enter" && (e.ctrlKey || e.metaKey)) {
+        e.preventDefault();
+        if (!e.repeat) onsave();
+      } else if (match === selection()) findOnEnter(e);
     },
   });
   const colored = colors && h("pre", { "aria-hidden": "true" });
@@ -40,6 +43,7 @@ export function editor({ value, label, colors, onchange, onsave }) {
   const pager = h("p.tools.pager", {}, place, button("Previous part", step(-1)), button("Next part", step(1)), query);
   const spell = text => (escapes.checked ? escapedLines(text) : text);
   const text = () => parts.join("");
+  const selection = () => [index, area.selectionStart, area.selectionEnd].join();
 
   function draw() {
     fill(hint, escapes.checked ? ESCAPE_HINT : "The text is stored exactly as typed.");
@@ -100,15 +104,15 @@ export function editor({ value, label, colors, onchange, onsave }) {
     (colored?.children[linesIn(shownText.slice(0, start))] ?? area).scrollIntoView({ block: "nearest" });
   }
 
-  let found = -1;
   function findOnEnter(e) {
     if (e.key !== "Enter") return;
     e.preventDefault(); // or it would submit a dialog, or replace the selection
     const wanted = escapes.checked ? unescaped(query.value) : query.value;
     const all = text();
     found = all.includes(wanted, found + 1) ? all.indexOf(wanted, found + 1) : all.indexOf(wanted);
-    if (found >= 0 && wanted) select(found, wanted.length);
-    else fill(place, `Not found in ${count(parts.length, "part")}`);
+    if (found < 0 || !wanted) return fill(place, `Not found in ${count(parts.length, "part")}`);
+    select(found, wanted.length);
+    match = selection();
   }
 
   load(value);

@@ -58,6 +58,7 @@ async function keyHits(part, text, at, signal) {
   return next ? [...hits, hit("Search further", "", "keys", { prefix: part.prefix, match: how.match, at })] : hits;
 }
 
+const mayBeName = text => text && !(text.endsWith(" ago") && looksLikeMoment(text));
 const partsFor = text => readableParts(text.startsWith("/") ? text : "");
 
 async function dataHits(text, at, signal) {
@@ -112,7 +113,7 @@ async function search(text, at, pages, marks, signal) {
   const failed = e => (e.name === "AbortError" ? Promise.reject(e) : [{ text: describe(e), to: location.hash || "#" }]);
   const [revision, data, all] = await Promise.all([
     !time && looksLikeMoment(text) && optional(readMoment(text)),
-    text ? dataHits(text, at, signal).catch(failed) : [],
+    mayBeName(text) ? dataHits(text, at, signal).catch(failed) : [],
     marks,
   ]);
   const lower = text.toLowerCase();
@@ -184,7 +185,7 @@ export function find(pages) {
   // The log is slow to search, so deletions come last, and only once the user has stopped typing.
   async function addDeletions(text, data, logPages, signal) {
     await sleep(hits.length ? 300 : 100);
-    const deleted = text.length > 1 ? await deletedHits(text, data, logPages, signal) : [];
+    const deleted = text.length > 1 && mayBeName(text) ? await deletedHits(text, data, logPages, signal) : [];
     signal.throwIfAborted();
     hits.push(...deleted);
     choose(chosen);

@@ -135,6 +135,8 @@ function callForm(module, code) {
   }
 
   function call() {
+    if (!module.functions.includes(names.value))
+      return toast("The saved version lacks this function. Click Save first.");
     remember();
     const [to, name] = [path(module.name), `${module.name}.${names.value}`];
     const body = { args: parseArguments(args.lastChild.value) };

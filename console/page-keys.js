@@ -196,10 +196,8 @@ export default function start(main, q, signal) {
     const kept = samePlace && nameOf(old.items[rows.chosen]);
     const wanted = q.key ?? kept;
     rows.set(fresh.rowCount, samePlace);
-    rows.choose(
-      fresh.items.findIndex(item => nameOf(item) === wanted),
-      wanted === kept,
-    );
+    const i = fresh.items.findIndex(item => nameOf(item) === wanted);
+    if (i >= 0) rows.choose(i, wanted === kept);
   }
 
   const read = coalesce(async () => {
@@ -215,7 +213,7 @@ export default function start(main, q, signal) {
   });
 
   function readAt(moment) {
-    shownAt = moment;
+    [shownAt, lastRow] = [moment, 0];
     read();
   }
 

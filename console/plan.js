@@ -134,7 +134,7 @@ export function planPreview(plan, reread) {
     reviewOf(plan),
     h(
       "details.planned",
-      { open: total <= 3 || items.some(c => c.conflict) },
+      { open: !kinds || total <= 3 || items.some(c => c.conflict) },
       h("summary", {}, listed),
       h("p.minor", {}, LEGEND),
       items.map(c => plannedItem(total <= 3 ? { ...c, isOpen: true } : c, reread)),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Shows values as JSON, text or a hex dump.
 
-import { isUtf8, plain, plainLines, toBinary, toHex } from "./bytes.js";
+import { binaryOf, isUtf8, plain, plainLines, toBinary } from "./bytes.js";
 import { h } from "./dom.js";
 
 const COLOR_LIMIT = 100000; // characters; a longer value has no colors
@@ -52,23 +52,28 @@ export function highlight(text, pattern) {
 
 const JSON_COLORS = /(?<name>"(?:[^"\\]|\\.)*":)|(?<string>"(?:[^"\\]|\\.)*")|(?<atom>[\w.+-]+)/g;
 
-const printable = binary => binary.replace(/[^ -~]/g, "·");
+const DIGITS = new TextEncoder().encode("0123456789abcdef");
 
-// One line of the dump of `size` bytes. It may begin and end in the middle.
-export function hexLine(binary, offset, size, text = printable(binary)) {
+// The lines for the bytes from `offset` on, in a value of `size` bytes. Joining strings would take most of a second.
+export function hexDump(binary, offset = 0, size = binary.length) {
+  const places = Math.max(4, size.toString(16).length);
+  const textColumn = places + 3 * DUMP_BYTES + 3;
+  const width = textColumn + DUMP_BYTES + 1;
   const skip = offset % DUMP_BYTES;
-  const digits = toHex(binary, "", " ").padStart(3 * (skip + binary.length));
-  const place = offset.toString(16).padStart(size > 0xffff ? 6 : 4, "0");
-  return `${place}  ${digits.padEnd(3 * DUMP_BYTES + 1 + skip)}${text}`;
-}
-
-function hexDump(value) {
-  const binary = toBinary(value);
-  const text = printable(binary);
-  const lines = [];
-  for (let i = 0; i < binary.length; i += DUMP_BYTES)
-    lines.push(hexLine(binary.slice(i, i + DUMP_BYTES), i, binary.length, text.slice(i, i + DUMP_BYTES)));
-  return lines.join("\n");
+  const out = new Uint8Array(Math.ceil((skip + binary.length) / DUMP_BYTES) * width).fill(0x20);
+  function writeHex(at, n, digits) {
+    for (let k = 0; k < digits; k++) out[at + k] = DIGITS[(n >> (4 * (digits - 1 - k))) & 15];
+  }
+  for (let i = 0; i < binary.length; i++) {
+    const column = (skip + i) % DUMP_BYTES;
+    const line = ((skip + i - column) / DUMP_BYTES) * width;
+    const byte = binary.charCodeAt(i);
+    if (i === 0 || column === 0) writeHex(line, offset + i, places);
+    writeHex(line + places + 2 + 3 * column, byte, 2);
+    out[line + textColumn + column] = byte >= 0x20 && byte < 0x7f ? byte : 0xb7; // "·"
+    out[line + width - 1] = 0x0a;
+  }
+  return binaryOf(out.subarray(0, -1));
 }
 
 // Cuts a text into parts of at most so many lines and characters, at the end of a line if it can.
@@ -94,7 +99,7 @@ function showText(text, colors, tag = "pre") {
 
 export function showValue(value) {
   if (value === "") return h("p.none", {}, "The value is empty.");
-  if (isBinary(value)) return showText(hexDump(value), null, "pre.dump");
+  if (isBinary(value)) return showText(hexDump(toBinary(value)), null, "pre.dump");
   return isJson(value) ? showText(plainLines(indented(value)), JSON_COLORS) : showText(plainLines(value));
 }
 

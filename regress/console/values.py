@@ -11,12 +11,19 @@ import random
 import re
 
 import t4test
-from consoletest import expect
+from consoletest import TAP, expect
 from resttest import Rest, key_path
 from screens import AUDIT, AXE, DESKTOP, PHONE, SHOTS, another_tab
 from shop import checked, put, put_all
 
 CHANGED = "the data changed after the preview"
+TIME_TO_OPEN = """async ([tab, selector]) => {
+  const start = performance.now();
+  location.hash = `#/keys?key=large&tab=${tab}`;
+  while (!document.querySelector(selector)) await new Promise(requestAnimationFrame);
+  await new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)));
+  return performance.now() - start;
+}"""
 AUDITOR = b"""#!t4 lua name=audit
 trigger {name = "upper", before = "put", prefix = "/loud/", call = function(ev)
   ev.new.value = ev.new.value:upper()
@@ -78,7 +85,7 @@ def consent(ui, api):
         ui.find(".detail .primary").click()
         ui.shows("third", "dialog .minus")
         put(api, "/k", "fourth")
-        ui.click("Restore")
+        ui.find("dialog .primary").dblclick(delay=300)
         ui.shows(CHANGED, "dialog")
         ui.shows("fourth", "dialog .minus")
         shot(ui, "consent")
@@ -166,7 +173,7 @@ def comparison(ui, api):
     with ui.test("a binary megabyte shows an inserted byte and a changed one, far from its start"):
         data = dice.randbytes(1 << 20)
         history("binary", data, data[:5000] + b"\xaa" + data[5000:-9] + bytes([data[-9] ^ 1]) + data[-8:])
-        expect(ui.find(".plus")).to_have_text([re.compile("^001388 +aa +·$"), re.compile("^0ffff8 +%02x " % (data[-9] ^ 1))])
+        expect(ui.find(".plus")).to_have_text([re.compile("^001388 +aa +· *$"), re.compile("^0ffff8 +%02x " % (data[-9] ^ 1))])
         expect(ui.find(".minus")).to_have_text([re.compile("^0ffff7 +%02x " % data[-9])])
         shot(ui, "comparison-binary")
     with ui.test("so does one long line, and a large insertion among repeated lines"):
@@ -220,13 +227,15 @@ def editor(ui, api):
     for name, half in (("short lines", lines), ("binary", noise)):
         with ui.test("a megabyte of %s is shown whole, and edited in the middle" % name):
             put(api, "large", half + b"needle" + half)
-            ui.open("keys", key="large")
+            for tab, selector in (("edit", "textarea"), ("value", ".value")):
+                ui.open("keys", key="plain", tab="history")
+                ui.shows("Created", ".versions")
+                TAP.diag("%s: the %s tab opened in %d ms" % (name, tab, ui.page.evaluate(TIME_TO_OPEN, [tab, selector])))
             ui.shows("needle" if half is lines else "100000  ", ".value .part")
-            ui.click("History", "link")
             ui.find(".tabs").get_by_role("link", name="Edit").click()
             assert len(ui.find("textarea").input_value()) < 70000
             ui.fill("Find in all parts", "needle")
-            ui.press("Enter", *"pin")
+            ui.press("Enter", "Enter", *"pin")
             shot(ui, "large-" + name.split()[-1])
             ui.click("Next part")
             ui.click("Save")
@@ -343,7 +352,7 @@ def scripting(ui, api):
         ui.click("Call function")
         ui.shows("theirs", "dialog")
         assert len(api.items("/keys", prefix="/shop/")) == 3
-        ui.click("Call function")
+        ui.find("dialog .primary").press("Enter")  # a quick click in the same place would be a double click
         ui.lacks("dialog")
         assert api.items("/keys", prefix="/shop/") == []
     with ui.test("the errors of other clients' calls appear"):
