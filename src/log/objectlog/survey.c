@@ -51,8 +51,7 @@ stored_judge(struct stored *s, struct t4_slice bytes, t4_status decoded,
     /* The damage may have hit the number of the format. */
     if (decoded != T4_E_UNSUPPORTED || text_has_wrong_checksum(bytes))
         return T4_OK;
-    error_set(error, decoded, "the object %s was written by a newer version of t4",
-              s->key);
+    error_set(error, decoded, "%s was written by a newer version of t4", s->key);
     return error_hint(error, "use that version");
 }
 
