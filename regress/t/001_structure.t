@@ -343,7 +343,7 @@ sub compile_problem {
 
 my $RISKY = qr/(?<!because[ ]of[ ])--(?:alone|accept-loss|take-over-now|discard-divergent-tail|moved|no-fence|member-wait=)
     |store[ ](?:reseed|repair[ ]--force)|standby[ ]promote|drop[ ]--force/x;
-my $MAY_RISK = qr{^src/(?:recover/|tools/backup/|sites/switchover/pass\.c|log/leadership/recovery\.h
+my $MAY_RISK = qr{^src/(?:recover/|tools/backup/|sites/switchover/pass\.c|log/leadership/era\.h
     |base/settings/|cli/(?:help\.tbl|recover_|(?:backup|standby|store_repair|store_reseed)_command))}x;
 
 sub risky_advice {

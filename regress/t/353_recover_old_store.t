@@ -863,4 +863,31 @@ def disk_continues_damaged_log(d):
     yield f"/w/{d.ledger.books[''].meaning[first]}" in done.stdout, "and its history", done
 
 
+@case("asynchronous")
+def disk_replaces_lost_checkpoint(d):
+    east = d.world.primary
+    machine, = east.machines
+    restore_in_place(d)  # so no log can rebuild that checkpoint
+    write_some(d, 1)
+    machine.stop()
+    empty(path_of(east.store) + "/run+")
+    d.world.t4("store", "reseed", "--data-dir=" + machine.disk.path, "--to=" + east.store, "--replace=main", "--accept-loss")
+    machine.swap_disk()
+    machine.start()
+    yield serves(d, machine), "a re-seed does not continue a log whose checkpoint is lost", machine.last_log()
+
+
+@case("asynchronous")
+def disk_keeps_out_of_a_copy(d):
+    east = d.world.primary
+    machine, = east.machines
+    machine.kill()
+    copy_tree(path_of(east.store), path_of(copy := east.new_store()))
+    d.world.t4("recover", "--object-store=" + copy, "--accept-loss", "--take-over-now", "--above-revision=1")
+    east.store = copy
+    machine.start()
+    d.must("its verdict", lambda: not machine.runs or machine.leads())
+    yield not machine.runs and not list(Path(machine.disk.path).glob("replaced-*")), "a mistaken URL does not make it step aside", machine.last_log()
+
+
 run_cases()

@@ -49,10 +49,13 @@ read_disk(void *, const struct last_entry *last, wal_replay_fn *take, void *stat
 static t4_status
 recover(struct recovery *out)
 {
+    const struct era_start start = {
+        ERA_RESEED, {.cause = JUMP_RESEED}, .tail = read_disk};
+
     return recovery_run(&(struct recovery_options){&env, east.store, SECOND,
                                                    .accept_loss = true,
                                                    .gives_up_lost_end = true,
-                                                   .above = ABOVE, .tail = read_disk},
+                                                   .above = ABOVE, .reseed = &start},
                         out, &error);
 }
 
@@ -115,7 +118,7 @@ expect_era(const struct recovery *done)
             &(struct copy_summary){&before, end, end, stored.term, .term = stored.term},
             &store);
         EXPECT(c.relation == (more == 0 ? COPY_BEHIND : COPY_FORKED));
-        EXPECT(c.other_causes == ERA_BIT(ERA_RECOVERY));
+        EXPECT(c.other_causes == ERA_BIT(ERA_RESEED));
     }
     objectlog_close(log);
     verified(east.store, MAIN);
@@ -130,7 +133,7 @@ check_release_is_last(const char *)
     return lock_decode(body_of(&east, LOCK_KEY), &lock) == T4_OK &&
                    manifest_decode(body_of(&east, MANIFEST_KEY), &m) == T4_OK &&
                    lock.writer == BY_RECOVERY && lock.released &&
-                   eras_newest(&m.eras)->cause != ERA_RECOVERY
+                   eras_newest(&m.eras)->cause != ERA_RESEED
                ? "servers may lead before the era is published"
                : nullptr;
 }

@@ -17,6 +17,7 @@
 #include "data/sort/sort.h"
 #include "fleet/branches_int.h"
 #include "fleet/fleet_int.h"
+#include "format/places.h"
 #include "node/erasure.h"
 
 #define NOTE CLOSED_SUFFIX
@@ -95,6 +96,24 @@ cache_is_unfinished(struct fleet *f, uint64_t id)
     return f->env->stat(f->env->state, path_of(f, id, OPEN_NOTE, path), &st, NULL) ==
                T4_OK &&
            cache_has(f, id);
+}
+
+static void
+note_saved_writes(void *has, const char *name)
+{
+    *(bool *)has |= place_of_file(slice_str(name)) == PLACE_UNAPPLIED;
+}
+
+/* The store has gone on without such writes, so only the operator may delete them. */
+static bool
+has_saved_writes(struct fleet *f, uint64_t id)
+{
+    char directory[PATH_BYTES];
+    bool has = false;
+
+    f->env->list(f->env->state, path_of(f, id, "", directory), note_saved_writes, &has,
+                 nullptr);
+    return has;
 }
 
 /* The rename keeps a crash from leaving half a directory under its old name. */
@@ -236,7 +255,7 @@ make_room_except_for(struct fleet *f, uint64_t kept)
         char name[FLEET_NAME_BYTES];
         t4_status status;
 
-        if (id == kept)
+        if (id == kept || has_saved_writes(f, id))
             continue;
         read_note(f, id, NOTE, name);
         if (mark_is_set(f, name)) /* it is about to open, and a new log may not fit */

@@ -7,7 +7,6 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
-#include <strings.h>
 
 #include "base/memory.h"
 #include "data/sort/sort.h"
@@ -43,14 +42,26 @@ changes_compare_revisions(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+static uint8_t
+folded(uint8_t c)
+{
+    return c >= 'A' && c <= 'Z' ? c + 'a' - 'A' : c;
+}
+
 static bool
 contains(struct t4_slice key, const char *text)
 {
     size_t n = text != nullptr ? strlen(text) : 0;
 
-    for (size_t i = 0; i + n <= key.len; i++)
-        if (n == 0 || strncasecmp((const char *)key.data + i, text, n) == 0)
+    for (size_t i = 0; i + n <= key.len; i++) {
+        size_t k = 0;
+
+        while (k < n &&
+               folded(((const uint8_t *)key.data)[i + k]) == folded((uint8_t)text[k]))
+            k++;
+        if (k == n)
             return true;
+    }
     return false;
 }
 

@@ -165,10 +165,12 @@ accept_loss(const struct recovery_options *o, struct objectlog *chain,
             : T4_OK;
     /* A lock that was set back is behind the segments that we give up. */
     uint64_t term = end->highest_term + 1;
+    struct era_start start =
+        o->reseed != nullptr ? *o->reseed
+                             : (struct era_start){ERA_RECOVERY, .jump.cause = jump.cause};
     struct last_entry last;
 
     objectlog_want_format(chain, o->data_format);
-    jump.had_voters = may_have_had_votes(&r->lock);
     jump.above =
         jump.known > r->lock.released_revision ? jump.known : r->lock.released_revision;
     if (o->above > jump.above)
@@ -184,9 +186,10 @@ accept_loss(const struct recovery_options *o, struct objectlog *chain,
     if (status != T4_OK)
         return status;
     last = r->last;
-    status =
-        begin_era(chain, &(struct era_start){ERA_RECOVERY, jump, o->tail, .arg = o->arg},
-                  &last, &r->last.revision, error);
+    start.jump.above = jump.above;
+    start.jump.hidden = jump.hidden;
+    start.jump.had_voters |= may_have_had_votes(&r->lock);
+    status = begin_era(chain, &start, &last, &r->last.revision, error);
     r->new_revision = last.revision;
     return status == T4_OK ? objectlog_release(chain, last.index, last.revision, error)
                            : status;
@@ -292,8 +295,8 @@ recovery_run(const struct recovery_options *o, struct recovery *out, struct erro
                            "the store %s has lost a part of the log; restore the missing "
                            "objects below wal/ first",
                            object_url(o->store));
-    if (status == T4_OK && o->tail != nullptr) /* while the store is still unchanged */
-        status = o->tail(o->arg, &out->last, nullptr, nullptr, error);
+    if (status == T4_OK && o->reseed != nullptr)
+        status = o->reseed->tail(o->reseed->arg, &out->last, nullptr, nullptr, error);
     if (status == T4_OK && out->is_needed && o->accept_loss)
         status = accept_loss(o, chain, &end, out, error);
     else if (status == T4_OK && o->accept_loss && o->checks_any_holder &&

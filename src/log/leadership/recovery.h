@@ -17,9 +17,11 @@ struct recovery_options {
     /* With accept_loss: a damaged or missing one, whatever the lock says. */
     bool gives_up_lost_end;
     int64_t above; /* with accept_loss: jump above it, even if nothing seems lost */
-    /* With accept_loss: a disk's entries that continue the log.  The first call has no `take`. */
-    era_tail_fn *tail;
-    void *arg;
+    /*
+     * With accept_loss: a re-seed, whose disk continues the log.  Its tail is first called without
+     * `take`, while the store is unchanged.
+     */
+    const struct era_start *reseed;
     uint32_t data_format;   /* that those entries need */
     bool checks_any_holder; /* wait for a sign of life even if nothing can be lost */
     /* Sleeps a second while we wait for a sign of life. NULL: do not wait. */

@@ -57,7 +57,7 @@ is_succeeded_by(struct core *c, const struct lock_object *lock,
 {
     struct leadership_recollection memory;
     struct era_list own;
-    bool is_intact = read_own_eras(c, &own), is_same_store;
+    bool is_intact = read_own_eras(c, &own);
     struct copy_comparison since;
 
     if (m->cluster_id != c->identity.cluster_id || m->lineage != c->identity.lineage ||
@@ -74,14 +74,13 @@ is_succeeded_by(struct core *c, const struct lock_object *lock,
         memory.place.term > since.other_next->after_term)
         return false;
     /*
-     * A backup that was restored elsewhere replaces nothing.  And only a backup lowers the
-     * counters, so otherwise this directory is the witness of a store that was set back (I16).
+     * Another URL may be a mistake, and lead to a copy that replaces nothing.  And only a backup
+     * lowers the counters, so otherwise this directory is the witness of a rollback (I16).
      */
-    is_same_store = strcmp(memory.url, object_url(c->options.store)) == 0;
-    if ((since.other_causes & ERA_BIT(ERA_BACKUP)) != 0)
-        return is_same_store;
-    return !is_same_store || (lock->counter >= memory.lock_counter &&
-                              m->counter >= memory.manifest_counter);
+    return strcmp(memory.url, object_url(c->options.store)) == 0 &&
+           ((since.other_causes & ERA_BIT(ERA_BACKUP)) != 0 ||
+            (lock->counter >= memory.lock_counter &&
+             m->counter >= memory.manifest_counter));
 }
 
 bool

@@ -723,14 +723,9 @@ static void
 on_failed(void *arg, const struct error *error)
 {
     struct lead *l = arg;
-    struct error why = *error;
 
-    if (!atomic_load(&l->reports))
-        return;
-    if (succession_accept(l->core, error))
-        error_hint(&why, "start the server again: it sets its data aside, and loads the "
-                         "database from the object store");
-    core_fatal(l->core, &why);
+    if (atomic_load(&l->reports))
+        core_fatal(l->core, error);
 }
 
 static void

@@ -130,6 +130,27 @@ write_fences(struct seed *z, struct error *error)
     return status == T4_E_EXISTS ? T4_OK : status;
 }
 
+/* A leader reports its newest lock.  Without one, nothing may have been committed since. */
+static t4_status
+confirm(struct seed *z, struct error *error)
+{
+    struct node *n = z->subject->node;
+    uint64_t committed;
+
+    if (n == NULL)
+        return T4_OK;
+    if (z->request->keeps_leading)
+        return node_pause_uploads(n, &z->leader, error) == T4_OK &&
+                       z->leader.lock.term == z->term &&
+                       z->leader.place.last_index <= z->checkpoint.index
+                   ? T4_OK
+                   : has_changed(error);
+    return wal_last_index(node_log(n, &committed)) == z->copy.last_index &&
+                   node_cluster_leader(n) == 0
+               ? T4_OK
+               : has_changed(error);
+}
+
 struct tail {
     const struct last_entry *after;
     uint64_t next, end;
@@ -173,8 +194,10 @@ read_tail(void *seed, const struct last_entry *last, wal_replay_fn *take, void *
         step("writing the log", TASK_ENTRIES, t.end - last->index);
     status = copy_read_log(z->subject, last->index - !t.is_joined, pass_entry, &t,
                            &(struct wal_inspection){}, error);
-    if (status != T4_OK || (t.is_joined && t.next == t.end + 1))
+    if (status != T4_OK)
         return status;
+    if (t.is_joined && t.next == t.end + 1) /* voters may elect a leader at any moment */
+        return confirm(z, error);
     return take != nullptr
                ? has_changed(error)
                : error_set(error, T4_E_NOTFOUND, "its log does not continue the store's");
@@ -192,50 +215,36 @@ was_standby(const struct subject *s)
     return own.was_standby || s->identity.memory.was_standby;
 }
 
+static struct era_start
+era_of(struct seed *z)
+{
+    const struct subject *s = z->subject;
+    const struct copy *c = &z->copy;
+    struct env *env = s->donor->env;
+
+    return (struct era_start){
+        ERA_RESEED,
+        {JUMP_RESEED, .above = z->above,
+         .had_voters = s->dir == nullptr ||
+                       voters_are_open(&c->voters, s->identity.lineage, c->generation),
+         .was_standby = was_standby(s), .now_ms = env->wall_ns(env->state) / MILLISECOND},
+        s->dir != nullptr ? read_tail : nullptr,
+        .arg = z};
+}
+
 static t4_status
 write_log(struct seed *z, struct error *error)
 {
-    const struct copy *c = &z->copy;
-    struct env *env = z->subject->donor->env;
-    const struct era_start start = {
-        ERA_RESEED,
-        {JUMP_RESEED, .above = z->above,
-         .had_voters = z->subject->dir == nullptr ||
-                       voters_are_open(&c->voters, z->lock.lineage, c->generation),
-         .was_standby = was_standby(z->subject),
-         .now_ms = env->wall_ns(env->state) / MILLISECOND},
-        z->subject->dir != nullptr ? read_tail : nullptr,
-        z,
-        .chain = &z->chain};
+    struct era_start start = era_of(z);
     t4_status status = target_announce_epoch(z->subject, z->start, error);
 
+    start.chain = &z->chain;
     z->lock.term = z->term;
     return status == T4_OK ? begin_era(z->subject->log, &start, &z->last, nullptr, error)
                            : status;
 }
 
 /* --- manifest and lock -------------------------------------------------------------- */
-
-/* A leader reports its newest lock.  Without one, nothing may have been committed since. */
-static t4_status
-confirm(struct seed *z, struct error *error)
-{
-    struct node *n = z->subject->node;
-    uint64_t committed;
-
-    if (n == NULL)
-        return T4_OK;
-    if (z->request->keeps_leading)
-        return node_pause_uploads(n, &z->leader, error) == T4_OK &&
-                       z->leader.lock.term == z->term &&
-                       z->leader.place.last_index <= z->checkpoint.index
-                   ? T4_OK
-                   : has_changed(error);
-    return wal_last_index(node_log(n, &committed)) == z->copy.last_index &&
-                   node_cluster_leader(n) == 0
-               ? T4_OK
-               : has_changed(error);
-}
 
 static t4_status
 write_manifest(struct seed *z, struct error *error)
@@ -384,6 +393,35 @@ begin(struct seed *z, struct subject *s, struct error *error)
     return T4_OK;
 }
 
+/* Reads all records of the newest checkpoint, from which an empty disk would begin. */
+static t4_status
+check_checkpoint(const struct subject *s, struct error *error)
+{
+    struct history_options o = {.env = s->donor->env};
+    struct history *h = nullptr;
+    struct t4_slice key, value;
+    t4_status status = objectlog_open(objectlog_options(s->log), &o.log,
+                                      &(enum objectlog_found){}, error);
+
+    step("checking the store's checkpoint", TASK_RECORDS, 0);
+    if (status == T4_OK && objectlog_manifest(o.log)->n_checkpoints > 0)
+        status =
+            history_open(&o,
+                         &(struct history_moment){objectlog_manifest(o.log)->newest.index,
+                                                  .is_checkpoint = true},
+                         &h, error);
+    if (h != nullptr) {
+        const struct sst_source records = history_records(h, 0);
+
+        while ((status = records.next(records.state, &key, &value, error)) == T4_OK)
+            task_advance(task_current(), TASK_RECORDS, 1);
+        status = status == T4_E_NOTFOUND ? T4_OK : status;
+    }
+    history_close(h);
+    objectlog_close(o.log);
+    return status;
+}
+
 /*
  * If the store's log can be read up to entry 40 and the copy has 38 to 45, only five entries are
  * missing.  We then append those, and the store keeps its history.  A store that was set back needs
@@ -394,6 +432,7 @@ static t4_status
 continue_old_chain(struct seed *z, struct error *error)
 {
     const struct subject *s = z->subject;
+    struct era_start start;
     const struct recovery_options o = {.env = s->donor->env,
                                        .store = s->store,
                                        .timeout_ns =
@@ -401,8 +440,7 @@ continue_old_chain(struct seed *z, struct error *error)
                                        .accept_loss = true,
                                        .gives_up_lost_end = true,
                                        .above = z->above > 0 ? z->above : 1,
-                                       .tail = read_tail,
-                                       .arg = z,
+                                       .reseed = &start,
                                        .data_format = s->identity.data_format};
     struct recovery done = {};
     t4_status status = open_copy(z, error);
@@ -412,7 +450,10 @@ continue_old_chain(struct seed *z, struct error *error)
         return status == T4_E_NOTFOUND ? error->status = T4_E_CORRUPT : status;
     if (z->found.term < z->term || was_standby(s) || !target_is_usable(s, s->store))
         return T4_E_NOTFOUND;
-    status = recovery_run(&o, &done, error);
+    start = era_of(z);
+    status = check_checkpoint(s, error);
+    if (status == T4_OK)
+        status = recovery_run(&o, &done, error);
     z->last.revision = done.new_revision;
     return status == T4_E_CORRUPT || status == T4_E_INVALID ? T4_E_NOTFOUND : status;
 }
