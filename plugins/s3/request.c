@@ -308,6 +308,25 @@ kind_of(const struct request *r)
     return T4_REQUEST_PUT;
 }
 
+/*
+ * In a versioned bucket, Ceph checks a condition and then adds the new version without a guard.
+ * Suspending does not undo that: a delete still leaves a marker, which makes the next
+ * If-None-Match fail.  Only the answer to a delete then has a version id.
+ */
+static void
+report_versioning(const struct t4_store *s, struct t4_call *call, const struct request *r,
+                  const struct text_head *head)
+{
+    if (head->is_ceph && head->has_version &&
+        (kind_of(r) == T4_REQUEST_PUT || kind_of(r) == T4_REQUEST_DELETE))
+        s->host->report_unsafe(
+            call,
+            "versioning is enabled or suspended on this bucket, and Ceph's conditional "
+            "writes are not reliable in such a bucket",
+            "use a bucket that has never had versioning; t4 store move copies a database "
+            "there");
+}
+
 t4_status
 request_run(struct t4_store *s, struct t4_call *call, const struct request *r,
             struct reply *reply)
@@ -338,6 +357,7 @@ request_run(struct t4_store *s, struct t4_call *call, const struct request *r,
         st = http_perform(s->client, call, &http, &reply->http);
         http_count(s->host, call, kind_of(r), &reply->http);
         text_head(&reply->head, text_slice(reply->http.head.data, reply->http.head.len));
+        report_versioning(s, call, r, &reply->head);
         if (st == T4_OK && reply->http.status / 100 != 2)
             read_error(s, &c, reply);
     } else {

@@ -98,8 +98,9 @@ static const struct t4_option options[OPTIONS] = {
         .name = "bare_etags",
         .type = T4_OPTION_BOOL,
         .default_value = "false",
-        .doc = "send the ETag in If-Match without its quotes, as Ceph radosgw 16 and 18 "
-               "need",
+        .doc =
+            "always send the ETag in If-Match without its quotes; default: only if the "
+            "store turns out to need that",
     },
 };
 
@@ -346,7 +347,7 @@ const struct t4_plugin *
 t4_plugin_v1(void)
 {
     static const struct t4_plugin plugin = {
-        T4_PLUGIN_HEAD("s3", "1.1", 6),
+        T4_PLUGIN_HEAD("s3", "1.1", 7),
         .license = "Apache-2.0",
         .summary = "object store on Amazon S3 and compatible services",
         .options = options,

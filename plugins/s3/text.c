@@ -86,6 +86,19 @@ content_range(struct text_head *h, struct t4_slice v)
                    http_number(trim(dash + 1, slash), &h->last) && h->first <= h->last;
 }
 
+/*
+ * Ceph names itself only since release 19, and a proxy may replace that header.  But its request
+ * ids have always been "tx", 21 hexadecimal digits, a time of 10 such digits, the gateway and the zone.
+ */
+static bool
+is_id_of_ceph(const char *id)
+{
+    static const char hex[] = "0123456789abcdef";
+
+    return strncmp(id, "tx", 2) == 0 && strspn(id + 2, hex) == 21 && id[23] == '-' &&
+           strspn(id + 24, hex) == 10 && id[34] == '-';
+}
+
 static void
 head_line(struct text_head *h, struct t4_slice line)
 {
@@ -111,13 +124,20 @@ head_line(struct text_head *h, struct t4_slice line)
         content_range(h, value);
     } else if (IS("x-amz-checksum-crc32")) {
         h->has_crc = value.len > 0;
+    } else if (IS("x-amz-version-id")) {
+        h->has_version = value.len > 0;
+    } else if (IS("server")) {
+        h->is_ceph |= value.len >= 5 && memcmp(value.data, "Ceph ", 5) == 0;
     } else if (IS("x-amz-bucket-region")) {
         if (!text_is_plain(value) || !http_copy(value, h->region, sizeof h->region))
             h->region[0] = '\0';
     } else if (IS("x-amz-request-id")) {
+        if (value.len >= sizeof h->request_id) /* Ceph's ends with a name of any length */
+            value.len = sizeof h->request_id - 1;
         if (!text_is_plain(value) ||
             !http_copy(value, h->request_id, sizeof h->request_id))
             h->request_id[0] = '\0';
+        h->is_ceph |= is_id_of_ceph(h->request_id);
     }
 #undef IS
 }

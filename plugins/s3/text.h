@@ -41,7 +41,9 @@ struct text_head {
     char region[64];         /* x-amz-bucket-region */
     char request_id[96];     /* x-amz-request-id */
     int64_t modified_ms;
-    bool has_crc; /* x-amz-checksum-crc32 */
+    bool has_crc;     /* x-amz-checksum-crc32 */
+    bool has_version; /* x-amz-version-id */
+    bool is_ceph;     /* by Server, or by the form of the request id */
     bool has_range, has_total;
     uint64_t first, last, total; /* Content-Range; first and last if has_range */
 };

@@ -3,7 +3,7 @@ scripted faults.
 
 Entry points: Versitygw, Moto, S3rver (made by regress/object-servers/build; real_server() returns
 the best one available), Amazon (S3, STS and an instance's metadata in this process, with scripted
-faults).  object_tool is driven by Tool of gcs_servers.
+faults), Ceph (that mock with radosgw's habits).  object_tool is driven by Tool of gcs_servers.
 
 Amazon records every request, and independently computes its signature from the bytes received.
 rule() works as in gcs_servers.Google.
@@ -178,7 +178,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         pass
 
     def version_string(self):
-        return "test"
+        return self.server.amazon.name
 
     def handle(self):
         try:
@@ -208,7 +208,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if isinstance(body, str):
             body = body.encode()
         self.send_response(status)
-        self.send_header("x-amz-request-id", "R%d" % next(REQUESTS))
+        self.send_header("x-amz-request-id", self.server.amazon.request_id % next(REQUESTS))
         for name, value in headers:
             self.send_header(name, value)
         # An explicit length is a deliberate lie: the connection closes at the end of the body.
@@ -238,6 +238,8 @@ class Amazon:
     """Serves the bucket "bucket" in path style, STS at /sts, instance metadata at /latest, and
     container credentials at /container (to callers that present container_token)."""
 
+    name, request_id = "test", "R%d"
+
     def __init__(self, certificate=None):
         self.lock = threading.Lock()
         self.requests, self.rules, self.objects = [], [], {}
@@ -257,6 +259,10 @@ class Amazon:
         self.if_match = lambda header: header  # how If-Match is read; None: it is ignored
         self.if_none_match = True    # False: ignore this condition
         self.match_creates = False   # If-Match creates an absent object, as in MinIO
+        self.versioning = None       # "Enabled" or "Suspended"
+        self.limits_writes = False   # one change a second to a name, as in R2
+        self.changed, self.throttled = {}, []  # when each key last changed; (method, key) of each 429
+        self.listed_times = {}       # by key, for objects of another age
         self.page = 1000             # maximum keys per page
         self.is_listed = lambda key: True
         self.server = gcs_servers.MockServer(("127.0.0.1", 0), Handler)
@@ -410,11 +416,15 @@ class Amazon:
             return h.refuse(*wrong)
         if not key:
             return self.remove_many(h) if "delete" in h.query else self.listing(h)
+        if self.limits_writes and h.command in ("PUT", "DELETE") and key in self.changed and time.monotonic() < self.changed[key] + 1:
+            self.throttled.append((h.command, key))
+            return h.refuse(429, "TooManyRequests", "Reduce your request rate for the same object.")
         if h.command == "PUT":
             return self.store(h, key, h.body)
         if h.command == "DELETE":
             self.objects.pop(key, None)
-            return h.answer(204)
+            self.changed[key] = time.monotonic()
+            return h.answer(204, b"", self.version(h))
         if key not in self.objects:
             return h.refuse(404, "NoSuchKey", "The specified key does not exist.")
         return self.fetch(h, self.objects[key])
@@ -438,6 +448,12 @@ class Amazon:
         if base64.b64decode(h.headers["Content-MD5"]) != digest("md5", h.body):
             return 400, "BadDigest", "The Content-MD5 you specified did not match"
         return None
+
+    def version(self, h):
+        """While versioning is suspended, only the marker of a delete has an id."""
+        if self.versioning == "Enabled":
+            return [("x-amz-version-id", "V%d" % next(REQUESTS))]
+        return [("x-amz-version-id", "null")] if self.versioning and h.command == "DELETE" else []
 
     def tag(self, body):
         return self.quote % digest("md5", body).hex()
@@ -471,9 +487,9 @@ class Amazon:
         lost = self.lost(h, key)
         if lost:
             return h.refuse(*lost)
-        self.objects[key] = body
+        self.objects[key], self.changed[key] = body, time.monotonic()
         confirmed = [(CRC, h.headers[CRC])] if self.checks_crc and CRC in h.headers else []
-        return h.answer(200, b"", [("ETag", self.tag(body))] + confirmed)
+        return h.answer(200, b"", [("ETag", self.tag(body))] + confirmed + self.version(h))
 
     def fetch(self, h, body):
         headers = [("ETag", self.tag(body)), ("Last-Modified", email.utils.formatdate(self.modified, usegmt=True))]
@@ -503,9 +519,10 @@ class Amazon:
         keys = [k for k in keys if k.encode() > after.encode() and self.is_listed(k)]
         most = min(self.page, int(h.query.get("max-keys", 1000)))
         more = len(keys) > most
-        text = "".join("<Contents><Key>%s</Key><LastModified>2009-10-12T17:50:30.500Z"
+        text = "".join("<Contents><Key>%s</Key><LastModified>%s"
                        "</LastModified><ETag>%s</ETag><Size>%d</Size></Contents>" % (
-                           shown(k), escape(self.tag(self.objects[k])), len(self.objects[k]))
+                           shown(k), self.listed_times.get(k, "2009-10-12T17:50:30.500Z"),
+                           escape(self.tag(self.objects[k])), len(self.objects[k]))
                        for k in keys[:most])
         return h.answer(200, "<?xml version=\"1.0\"?><ListBucketResult "
                         "xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><IsTruncated>%s"
@@ -526,3 +543,23 @@ class Amazon:
 
     def __exit__(self, *exception):
         self.close()
+
+
+class Ceph(Amazon):
+    """radosgw 18 or 20, as `make check-stores` finds them.
+
+    In a versioned bucket, release 20 also lets two writers win at once.  This mock does not, so that t4 cannot rely on its duels.
+    """
+
+    request_id = "tx%021x-006b4313f9-4113-default"
+
+    def __init__(self, release):
+        super().__init__()
+        self.release = release
+        self.name = "Ceph Object Gateway (tentacle)" if release == 20 else "proxy"
+        self.if_match = lambda header: '"%s"' % (header.strip('"') if release == 20 else header)
+
+    def lost(self, h, key):
+        if self.release == 18 and self.versioning == "Enabled":  # it looks at the new version, which does not exist yet
+            return (412, "PreconditionFailed") if "If-Match" in h.headers else None
+        return super().lost(h, key)

@@ -12,6 +12,7 @@ output. For credentials, see 312_s3_credentials.t.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import os
 import pathlib
 import shutil
@@ -186,34 +187,44 @@ def unsigned_bodies(amazon, environment):
                   "after %s the plugin does not repeat the put, and the next body is signed" % what)
 
 
-def as_ceph(header):
-    """Ceph 16 and 18 compare the header with the tag without its quotes."""
-    return '"%s"' % header
+def ignoring_bare_tags(header):
+    return header if '"' in header else None
+
+
+def refusing_quotes_and_ignoring_the_rest(header):
+    return ignoring_bare_tags(header) and "never"
 
 
 BARE = ["s3.bare_etags=true"]
-VERSIONED_CEPH = {"if_none_match": False, "if_match": lambda header: "never"}
-# The service, its habits, our settings, the probe's status, and parts of its message.
+AMAZON, CEPH_18, CEPH_20 = servers.Amazon, lambda: servers.Ceph(18), lambda: servers.Ceph(20)
+VERSIONING = "UNSUPPORTED", "versioning is enabled or suspended", "never had versioning"
+# The service, its mock, its habits, our settings, the probe's status, and parts of its message.
 HABITS = (
-    ("Garage, which ignores conditions", {"conditions": False}, [], "UNSUPPORTED",
+    ("Garage, which ignores conditions", AMAZON, {"conditions": False}, [], "UNSUPPORTED",
      "does not honour conditions", "succeeded twice", "overwrite each other's data"),
-    ("an old MinIO", {"match_creates": True}, [], "UNSUPPORTED",
+    ("an old MinIO", AMAZON, {"match_creates": True}, [], "UNSUPPORTED",
      "succeeded on an object that does not exist", "bring back a lock"),
-    ("Ceph", {"if_match": as_ceph}, [], "UNSUPPORTED", "current tag was refused", BARE[0]),
-    ("Ceph, with bare tags", {"if_match": as_ceph}, BARE, "OK"),
-    ("a versioned bucket of Ceph", VERSIONED_CEPH, [], "UNSUPPORTED", "never had versioning"),
-    ("the same, with bare tags", VERSIONED_CEPH, BARE, "UNSUPPORTED", "never had versioning"),
-    ("a service that ignores bare tags", {"if_match": lambda header: header if '"' in header else None},
-     BARE, "UNSUPPORTED", "stale tag succeeded"),
-    ("a service that needs the quotes", {}, BARE, "UNSUPPORTED", "leave that option out"),
+    ("Ceph 18, which wants bare tags", CEPH_18, {}, [], "OK"),
+    ("the same, with the setting for that", CEPH_18, {}, BARE, "OK"),
+    ("Ceph 20", CEPH_20, {}, [], "OK"),
+    ("a versioned bucket of Ceph 18", CEPH_18, {"versioning": "Enabled"}, [], *VERSIONING),
+    ("a versioned bucket of Ceph 20", CEPH_20, {"versioning": "Enabled"}, [], *VERSIONING),
+    ("the same, with other request ids", CEPH_20, {"versioning": "Enabled", "request_id": "R%d"}, [], *VERSIONING),
+    ("the same, once versioning is suspended", CEPH_20, {"versioning": "Suspended"}, [], *VERSIONING),
+    ("a versioned bucket of Amazon", AMAZON, {"versioning": "Enabled"}, [], "OK"),
+    ("a service that ignores bare tags", AMAZON, {"if_match": ignoring_bare_tags}, BARE, "UNSUPPORTED", "stale tag succeeded"),
+    ("one that also refuses quotes", AMAZON, {"if_match": refusing_quotes_and_ignoring_the_rest}, [], "UNSUPPORTED", "stale tag succeeded"),
+    ("one where a bare tag creates objects", CEPH_18, {"match_creates": True}, [], "UNSUPPORTED", "does not exist"),
+    ("a service that needs the quotes", AMAZON, {}, BARE, "UNSUPPORTED", "remove s3.bare_etags"),
 )
 
 
 def careless():
-    for name, habits, more, status, *message in HABITS:
-        with servers.Amazon() as amazon, Tool("s3://bucket/x", settings(amazon) + more) as tool:
+    for name, service, habits, more, status, *message in HABITS:
+        with service() as amazon, Tool("s3://bucket/x", settings(amazon) + more) as tool:
             vars(amazon).update(habits)
             expect(tool, "probe -", status, "the probe of " + name, *message)
+            assert amazon.objects == {}, amazon.objects
     with servers.Amazon() as amazon, Tool("s3://bucket", settings(amazon)) as tool:
         amazon.rule("PUT", amazon.status(501, "NotImplemented"), 1 << 30)
         expect(tool, "probe -", "UNSUPPORTED", "the probe of Backblaze B2", "lacks conditional writes")
@@ -223,6 +234,59 @@ def careless():
                                       "s3.secret_access_key=S3RVER"]) as tool:
                 expect(tool, "probe -", "UNSUPPORTED", "s3rver is refused",
                        "does not honour conditions")
+
+
+def tags_without_a_probe():
+    """Most commands do not probe the store before they write."""
+    @contextlib.contextmanager
+    def replacing(service, **habits):
+        with service() as amazon, Tool("s3://bucket", settings(amazon)) as tool:
+            vars(amazon).update(habits)
+            stale, current = (words(tool.run("put any k 10 %d" % seed))["tag"] for seed in (1, 2))
+            amazon.clear()
+            yield amazon, tool, "put match:%s k 10 3" % stale, "put match:%s k 10 4" % current
+
+    with replacing(CEPH_18) as (ceph, tool, stale, current):
+        TAP.equal([tool.status(put) for put in (stale, current, stale, current)], ["PRECONDITION", "OK", "PRECONDITION", "PRECONDITION"],
+                  "a process finds out by itself that the store wants bare tags")
+        TAP.equal(([request.command for request in ceph.requests[-3:]], list(ceph.objects)), (["PUT"] * 3, ["k"]), "it does that once, and cleans up")
+    with replacing(AMAZON) as (amazon, tool, stale, current):
+        TAP.equal(([tool.status(put) for put in (stale, current, stale)], [request.command for request in amazon.requests]),
+                  (["PRECONDITION", "OK", "PRECONDITION"], ["PUT", "HEAD", "PUT", "PUT"]), "elsewhere, that costs a HEAD until a tag is accepted")
+    with replacing(AMAZON, if_match=refusing_quotes_and_ignoring_the_rest) as (amazon, tool, stale, current):
+        before = dict(amazon.objects)
+        TAP.equal((tool.status(current), tool.status(stale), amazon.objects), ("UNSUPPORTED", "PRECONDITION", before),
+                  "a bare tag that the store ignores is never used")
+    with replacing(AMAZON, if_match=ignoring_bare_tags) as (amazon, tool, stale, current):
+        before = dict(amazon.objects)
+        amazon.rule("HEAD", amazon.raw(200, b"", [("ETag", stale.split()[1].removeprefix("match:"))]))
+        TAP.equal((tool.status(stale), amazon.objects), ("PRECONDITION", before), "nor if a stale read makes a refusal look wrong")
+    with replacing(CEPH_18) as (ceph, tool, stale, current):
+        ceph.rule("PUT /bucket/probe/", ceph.status(500, "InternalError"), 1 << 30)
+        TAP.equal(tool.status(current), "UNAVAILABLE", "if the probe fails, the put is neither lost nor in doubt")
+        ceph.clear()
+        TAP.equal(tool.status(current), "OK", "and the next one tries again")
+
+
+def one_write_a_second():
+    def both_win(h):
+        """Lets both writers of a duel for If-Match pass, once the limit allows a write."""
+        key = h.path.removeprefix("/bucket/")
+        return "If-Match" in h.headers and time.monotonic() >= amazon.changed[key] + 1 and h.answer(200, b"", [("ETag", '"both"')])
+
+    with servers.Amazon() as amazon, Tool("s3://bucket", settings(amazon)) as tool:
+        amazon.limits_writes = True
+        old, recent = "2009-10-11T17:00:00.000Z", "2009-10-11T18:00:00.000Z"
+        amazon.listed_times = {"probe/race-left": old, "probe/member-left": old, "probe/probe-of-another": recent, "probe/scrub": old}
+        amazon.objects = dict.fromkeys(amazon.listed_times, b"")
+        expect(tool, "probe probe/", "OK", "the probe of a store that takes one write a second to a name")
+        TAP.equal(sorted(amazon.objects), ["probe/probe-of-another", "probe/scrub"], "it deletes its objects, and what tests have left over a day ago")
+        checks = [key for _, key in amazon.throttled if "/probe-" in key]
+        TAP.ok(checks and len(set(checks)) == len(checks), "after a refusal, a check keeps to the limit", *amazon.throttled)
+    with servers.Amazon() as amazon, Tool("s3://bucket", settings(amazon)) as tool:
+        amazon.limits_writes = True
+        amazon.rule("PUT /bucket/race-", both_win, 1 << 30)
+        expect(tool, "probe -", "UNSUPPORTED", "the limit does not hide that two writers can win", "(If-Match) succeeded for several writers")
 
 
 def slow_losers(late_winner):
@@ -505,6 +569,8 @@ else:
 own_certificate()
 large_bodies()
 careless()
+tags_without_a_probe()
+one_write_a_second()
 slow_losers(late_winner=False)
 slow_losers(late_winner=True)
 meanings()

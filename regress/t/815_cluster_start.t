@@ -17,7 +17,9 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import object_servers
 import storetest
 import t4test
+from branchtest import begin, end
 from clustertest import Cluster, retry, wait_for
+from etcdclient import Client
 
 tap = t4test.Tap()
 REFUSALS = 6  # more than one request's own retries
@@ -64,19 +66,22 @@ def stale_list():
         tap.ok("joining the cluster" in second.log(), "and joins when they end", second.log_tail())
 
 
-def quoted_tags():
-    """The swap of the list comes before the probe, so it must not hide the probe's advice."""
-    with object_servers.Amazon() as amazon, storetest.AmazonStore(amazon) as store:
-        amazon.if_match = lambda header: '"%s"' % header
-        for name in "first", "second":
-            with joiner(store) as server:
-                server.start(wait=False)
-                tap.ok(server.wait(60) == 1 and "s3.bare_etags=true" in server.log(), "on Ceph, the %s server names the setting" % name, server.log_tail())
+def bare_tags():
+    """The swap of the list of servers comes before the probe, and so do the swaps of a command."""
+    with object_servers.Ceph(18) as ceph, storetest.AmazonStore(ceph) as store, joiner(store) as first, joiner(store) as second:
+        first.start()
+        second.start()
+        tap.ok(retry(Client(second.address).put, b"k"), "a cluster starts without a setting on a store that wants bare tags")
+        second.stop()
+        first.stop()
+        for words in ("fork", "one"), ("fork", "two"), ("unfork", "one"):
+            status, said = end(begin("branch", *words, *store.options(), environment=store.environment))
+            tap.ok(status == 0, "t4 branch %s works there too" % words[0], said)
 
 
 CASES = {"leader-lock": 3, "manifest/": 1, "cluster": 1, "probe/": 1, "servers": 1, "wal/": 1}
 stale_list()
-quoted_tags()
+bare_tags()
 with ThreadPoolExecutor(len(CASES)) as pool:  # they mostly wait
     for name, result in zip(CASES, pool.map(start, CASES, CASES.values()), strict=True):
         tap.equal(result, (b"v", True), "the cluster starts although writes to %s are throttled" % name)

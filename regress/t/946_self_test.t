@@ -8,6 +8,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import socket
 import sys
 import threading
@@ -16,10 +17,12 @@ from concurrent import futures
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
 import metrictest
+import object_servers
 import storetest
 import t4test
 from clocktest import Clock
 from clustertest import Cluster, retry, wait_for
+from etcdclient import Client
 from fleettest import PATIENT
 from resttest import Rest
 from sitetest import Site, pair, t4
@@ -28,11 +31,11 @@ TAP = t4test.Tap()
 CHECK = "self_test_failing"
 
 
-def finding(server, *words):
+def finding(server, *words, check=CHECK):
     """A slow machine may make doctor give up on a test that then passes."""
     def ask():
         found = json.loads(t4("doctor", "--json", "--endpoints=" + server.address, *PATIENT, *words).stdout)["findings"]
-        return all(f["check"] != "not_checked" for f in found) and [next((f for f in found if f["check"] == CHECK), {})]
+        return all(f["check"] != "not_checked" for f in found) and [next((f for f in found if f["check"] == check), {})]
     return wait_for("a verdict", ask)[0]
 
 
@@ -54,6 +57,8 @@ def on_request():
         t4("doctor", "--endpoints=" + follower.address, *PATIENT)
         TAP.equal([line.split()[0] for line in follower.store.requests()[before:] if not line.startswith("get ")],
                   ["list", "put", "remove"], "a test makes the expensive requests that costs.md says")
+        idle = re.search(r"one server \| idle \| (\d+)", pathlib.Path(t4test.SRC_DIR, "sql-like-docs/guide/costs.md").read_text())[1]
+        TAP.ok(int(idle) >= 2 * 10 * 24, "that page counts them for an idle server, ten times an hour", idle)
         Rest(leader).post("/branches", {"name": "preview"})
         Rest(follower, database="preview").get("/keys/key")
         follower.store.control("fail put probe/member 9999 denied")
@@ -84,6 +89,30 @@ def unasked():
         follower.store.control("readonly")
         TAP.ok(storetest.until(lambda: "cannot write" in follower.page("/readyz")[1]), "the test runs without doctor")
         TAP.ok(storetest.until(lambda: "member_unhealthy" in leader.status()["findings"]), "the leader's status shows it")
+
+
+def one_write_a_second():
+    with object_servers.Amazon() as amazon, storetest.AmazonStore(amazon) as store, storetest.server(store) as server:
+        amazon.limits_writes = True
+        server.start()
+        TAP.equal([finding(server), finding(server)], [{}, {}], "the test passes on a store that takes one write a second to a name")
+        TAP.equal([key for _, key in amazon.throttled if "/member-" in key], [], "and keeps to that limit, even if doctor runs twice in a row")
+        TAP.equal([key for key in amazon.objects if re.search("/probe/(member|probe|race)-", key)], [], "neither it nor the probe leaves an object")
+
+
+def versioning():
+    with object_servers.Ceph(20) as ceph, storetest.AmazonStore(ceph) as store, storetest.server(store) as server:
+        TAP.equal(finding(server.start(), check="conditions_unsafe"), {}, "a bucket of Ceph without versioning is fine")
+        ceph.versioning = "Enabled"
+        found = finding(server, check="conditions_unsafe")
+        TAP.ok(found.get("severity") == "critical" and "versioning" in found["reason"] and "store move" in found["command"],
+               "an idle server notices that versioning was switched on", found)
+        TAP.equal((metrictest.total(server, "t4_doctor_findings", check="conditions_unsafe"), bool(Client(server.address).put(b"k"))), (1, True),
+                  "the alerts see it, and the server goes on")
+        server.stop()
+        TAP.ok(server.start(wait=False).wait(60) == 1 and "versioning" in server.log_tail(2), "the next start is refused", server.log_tail())
+        server.options.append("--object-store-unsafe")
+        TAP.equal(finding(server.start(), check="conditions_unsafe"), {}, "unless the operator accepts the risk")
 
 
 def suspended():
@@ -167,7 +196,8 @@ def peers():
 
 
 with futures.ThreadPoolExecutor(5) as pool:
-    for case in [pool.submit(case) for case in (peers, on_request, unasked, suspended, other_checks, branch_without_bucket, standby)
+    for case in [pool.submit(case) for case in (peers, on_request, unasked, suspended, other_checks, branch_without_bucket, standby,
+                                                one_write_a_second, versioning)
                  if case.__name__ in sys.argv or len(sys.argv) == 1]:
         case.result()
 TAP.done()

@@ -13,6 +13,7 @@
 #include "node/fitness.h"
 #include "node/self_test.h"
 #include "node/standby.h"
+#include "plugin/object/probe.h"
 #include "service/member_health.h"
 #include "service/mirror.h"
 
@@ -159,12 +160,30 @@ report_failing_store(struct exam *e)
     finding_command(f, "t4 status");
 }
 
+/* Whoever has set --object-store-unsafe knows that, and gets a warning of its own. */
+static void
+examine_conditions(struct exam *e)
+{
+    const struct node_options *o = node_options_of(service_node(e->service));
+    struct error why;
+
+    if (o->store != nullptr && !o->lead.unsafe_store && object_is_unsafe(o->store, &why))
+        finding_store_command(
+            e,
+            finding_add(
+                e, FOUND_CONDITIONS_UNSAFE, why.message,
+                "The object store's conditional writes are no longer reliable, so two "
+                "servers could overwrite each other's data."),
+            "store move --to=s3://BUCKET/PREFIX");
+}
+
 static void
 examine_store(struct exam *e, const struct node_health *h, bool uses_store)
 {
     const struct node_status *s = &e->status;
     json_t *f;
 
+    examine_conditions(e);
     if (s->loss.level == LOSS_OF_HISTORY) {
         f = finding_add(
             e, FOUND_HISTORY_LOST, s->loss.what,

@@ -131,6 +131,12 @@ struct t4_host {
      * begins the sentence, as in "The Azure SAS".  It is copied, up to 99 bytes, and has no secret.
      */
     void (*announce_end)(const struct t4_host *, const char *what, int64_t end_ms);
+    /*
+     * Since 1.7.  An object store calls this during a put or a remove, if the answer shows that
+     * conditions are not reliable in this bucket.  The probe then refuses the store, and a
+     * running server reports a critical finding.  Both strings must last until unload().
+     */
+    void (*report_unsafe)(struct t4_call *, const char *reason, const char *hint);
 };
 
 #define T4_OPTION_STRING 1u

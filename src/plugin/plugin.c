@@ -221,6 +221,15 @@ host_announce_end(const struct t4_host *host, const char *what, int64_t end_ms)
     ends_announce(host, what, end_ms > 0 ? end_ms / 1000 : END_NEVER);
 }
 
+static void
+host_report_unsafe(struct t4_call *call, const char *reason, const char *hint)
+{
+    if (call != nullptr) {
+        call->unsafe_reason = reason;
+        call->unsafe_hint = hint;
+    }
+}
+
 static const struct t4_host host_services = {
     .size = sizeof(struct t4_host),
     .abi_major = T4_ABI_MAJOR,
@@ -238,6 +247,7 @@ static const struct t4_host host_services = {
     .count_request = store_requests_count,
     .known_sha256 = host_known_sha256,
     .announce_end = host_announce_end,
+    .report_unsafe = host_report_unsafe,
 };
 
 /* Gives back what the plugin did not, and says so: it is the plugin's mistake. */

@@ -102,6 +102,7 @@ struct t4_call {
     struct store_counts *counts; /* of the database that the request is for; or NULL */
     struct t4_slice body;        /* of a put */
     const uint8_t *sha256;       /* of that body; or NULL */
+    const char *unsafe_reason, *unsafe_hint; /* see host->report_unsafe() */
 };
 
 #endif

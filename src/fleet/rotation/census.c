@@ -15,6 +15,7 @@
 #include "base/memory.h"
 #include "format/objects.h"
 #include "format/segment.h"
+#include "plugin/object/probe.h"
 
 #define OLD_KEYS_MAX 16384u
 #define NAMES_SHOWN 5u
@@ -190,15 +191,6 @@ has_prefix(const char *name, const char *prefix)
     return slice_has_prefix(branch_relative_key(slice_str(name)), slice_str(prefix));
 }
 
-/* A test of the store would fail if we swapped its objects.  They hold nothing. */
-static bool
-is_scratch(const char *name)
-{
-    return has_prefix(name, PROBE_PREFIX "probe-") ||
-           has_prefix(name, PROBE_PREFIX "race-") ||
-           has_prefix(name, PROBE_PREFIX "member-");
-}
-
 /* Without the registry's key we miss them, but the count then shows that key. */
 static void
 note_outside_branches(struct walk *w, const char *key)
@@ -300,7 +292,9 @@ visit_all(struct walk *w)
            !listed.has_ended) {
         snprintf(name, sizeof name, "%.*s", (int)listed.key.len,
                  (const char *)listed.key.data);
-        if (!is_scratch(name) && nested_store_prefix(slice_str(name)) == 0 &&
+        /* A test of the store would fail if we swapped its objects.  They hold nothing. */
+        if (!object_is_scratch(branch_relative_key(slice_str(name))) &&
+            nested_store_prefix(slice_str(name)) == 0 &&
             (status = visit(w, name, listed.bytes)) != T4_OK)
             break;
     }

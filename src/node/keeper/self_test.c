@@ -15,6 +15,7 @@
 #include "log/objectlog/newest.h"
 #include "node/node_int.h"
 #include "node/standby.h"
+#include "plugin/object/probe.h"
 
 #define EVERY_NS (6 * MINUTE) /* the costs of an idle cluster depend on it */
 #define FOR_GUESTS_NS MINUTE  /* between the runs that tenants and branches ask for */
@@ -160,19 +161,23 @@ sample_recovery(struct self_test *t, struct buffer *text, struct error *error)
 }
 
 t4_status
-self_test_write(const struct core *c, struct object_store *store,
-                const struct object_policy *policy, struct error *error)
+self_test_write(const struct core *c, struct object_store *store, const char *suffix,
+                struct object_policy policy, struct error *error)
 {
     struct t4_put put = {
         .size = sizeof put, .condition = T4_PUT_IF_ABSENT, .body = slice_str("test")};
-    char key[40];
+    char key[64];
     t4_status status;
 
-    snprintf(key, sizeof key, PROBE_PREFIX "member-%" PRIx64, c->identity.member_id);
+    snprintf(key, sizeof key, PROBE_PREFIX "member-%" PRIx64 "%s", c->identity.member_id,
+             suffix);
     put.key = slice_str(key);
-    status = object_put(store, &put, policy, NULL, error);
-    if (status == T4_OK || status == T4_E_PRECONDITION) /* a failed test has left it */
-        status = object_remove(store, &put.key, 1, policy, error);
+    policy.is_scratch = true;
+    status = object_put(store, &put, &policy, NULL, error);
+    if (status == T4_OK || status == T4_E_PRECONDITION) { /* a failed test has left it */
+        object_pace(store);
+        status = object_remove(store, &put.key, 1, &policy, error);
+    }
     if (status != T4_OK)
         error_wrap(error, "cannot write or delete %s", key);
     return status;
@@ -218,7 +223,7 @@ run_test(struct self_test *t, struct error *error)
         status = sample_recovery(t, &text, error);
     buffer_free(&text);
     if (is_in_use && status == T4_OK)
-        status = self_test_write(t->core, t->store, POLICY(t), error);
+        status = self_test_write(t->core, t->store, "", *POLICY(t), error);
     if (is_in_use && status == T4_OK && o->standby != NULL)
         status = o->standby->test_primary(o->standby, error);
     t->is_at_disk = status == T4_OK;
@@ -272,6 +277,7 @@ take_turn(void *self_test)
                  "reason", error.message, "remedy", "run t4 doctor", NULL);
     else if (after == 0 && before >= FAILURES_IN_A_ROW)
         LOG_INFO("this server passes its self-test again", NULL);
+    object_pace(t->store); /* the next run may be due at once */
     return after == 0 ? interval_of(t) : after < FAILURES_IN_A_ROW ? 0 : RETRY_NS;
 }
 

@@ -46,9 +46,9 @@ void self_test_init(struct self_test *t);
 void self_test_stop(struct self_test *t);
 void self_test_free(struct self_test *t);
 
-/* Creates and deletes this server's scratch object. */
+/* Creates and deletes a scratch object of this server.  Each thread gives its name another suffix. */
 [[nodiscard]] t4_status self_test_write(const struct core *c, struct object_store *store,
-                                        const struct object_policy *policy,
+                                        const char *suffix, struct object_policy policy,
                                         struct error *error);
 
 #endif

@@ -64,8 +64,8 @@ member_test_store(void *member)
     is_void =
         member_lock_is_lost(status) || (status == T4_OK && v.body.move != MOVE_NONE);
     if (status == T4_OK && !is_void)
-        status = self_test_write(m->core, m->core->options.store,
-                                 OBJECT_ONCE(TEST_TIMEOUT_NS), &(struct error){0});
+        status = self_test_write(m->core, m->core->options.store, "-fitness",
+                                 *OBJECT_ONCE(TEST_TIMEOUT_NS), &(struct error){0});
     mutex_lock(&m->lock);
     note_test(m, is_void ? 0 : status == T4_OK ? 1 : -1);
     mutex_unlock(&m->lock);

@@ -451,7 +451,7 @@ object_open_guest(struct object_host *h, const char *url, const char *key_file,
         return st == T4_E_NOTFOUND ? T4_E_INVALID : st;
     }
     if (is_near(h->own, location_of(url)))
-        s->is_probed = h->own->is_probed;
+        s->traits = h->own->traits;
     object_make_guest(h, s);
     *out = s;
     return T4_OK;

@@ -8,7 +8,7 @@
  * UNKNOWN).
  *
  * Entry points: the requests of object.h.  Runs on any thread; the only state that changes
- * is `cancelled` and that of clock.c.  retry.c decides when a try is repeated.
+ * is `cancelled`, the traits and that of clock.c.  retry.c decides when a try is repeated.
  *
  * Invariants:
  *  (1) a put that returns neither OK nor UNKNOWN had no effect, and will have none (but see
@@ -25,10 +25,12 @@
 #include "base/encode.h"
 #include "base/env/ending.h"
 #include "base/env/env.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "base/slice.h"
 #include "plugin/object/graft.h"
 #include "plugin/object/object_int.h"
+#include "plugin/object/redirect.h"
 #include "plugin/store_requests.h"
 
 #define SEAL_MAGIC "t4seal1\n" /* plugins/seal; must not be mistaken for damage */
@@ -90,12 +92,39 @@ begin_call(struct object_store *s, struct t4_call *call, uint32_t kind,
 }
 
 static void
+note_unsafe(struct object_store *s, const char *reason, const char *hint)
+{
+    struct store_traits *traits = traits_of(s);
+
+    traits->unsafe_hint = hint != nullptr ? hint : "";
+    if (atomic_exchange(&traits->unsafe_reason, reason) == nullptr)
+        LOG_WARN("the object store is not safe for conditional writes", "url",
+                 object_url(s), "reason", reason, "hint", traits->unsafe_hint, NULL);
+}
+
+bool
+object_is_unsafe(const struct object_store *s, struct error *why)
+{
+    const struct store_traits *traits = traits_of(s);
+    const char *reason = traits->unsafe_reason;
+
+    if (reason == nullptr)
+        return false;
+    error_set(why, T4_E_UNSUPPORTED, "object store %s is not safe: %s", object_url(s),
+              reason);
+    error_hint(why, "%s", traits->unsafe_hint);
+    return true;
+}
+
+static void
 end_call(struct object_store *s, struct t4_call *call, uint32_t kind, int turn,
          t4_status result)
 {
     ending_release();
     guest_end_turn(s, turn);
     store_requests_count_call(call, kind, result);
+    if (call->unsafe_reason != nullptr)
+        note_unsafe(s, call->unsafe_reason, call->unsafe_hint);
 }
 
 /* A plugin's lack of memory passes like an outage, which all callers know how to outlast. */
@@ -255,11 +284,38 @@ object_put(struct object_store *s, const struct t4_put *put,
     return object_put_hashed(s, put, NULL, policy, info, error);
 }
 
+/*
+ * Other plugins get their tags exactly as they gave them.  So does a detour, which makes puts of
+ * its own.  "" stays too, because a store may take an empty header for no condition at all.
+ */
+static bool
+may_lose_quotes(const struct object_store *s, struct t4_slice tag)
+{
+    return tag.len > 2 && tag.data[0] == '"' && tag.data[tag.len - 1] == '"' &&
+           object_detour_of(s) == nullptr && object_url_names(object_url(s), "s3", 2);
+}
+
+static struct t4_slice
+tag_in_form(const struct object_store *s, struct t4_slice tag, enum tag_form form)
+{
+    return form == TAGS_BARE && may_lose_quotes(s, tag)
+               ? slice_of(tag.data + 1, tag.len - 2)
+               : tag;
+}
+
+struct t4_slice
+object_tag_to_send(const struct object_store *s, struct t4_slice tag)
+{
+    return tag_in_form(s, tag, traits_of(s)->tags);
+}
+
 static t4_status
-put_once(struct object_store *s, const struct t4_put *put, const uint8_t *sha256,
-         uint64_t timeout_ns, struct t4_object_info *info, struct error *error)
+put_once(struct object_store *s, const struct t4_put *put, enum tag_form form,
+         const uint8_t *sha256, uint64_t timeout_ns, struct t4_object_info *info,
+         struct error *error)
 {
     struct t4_call call = call_of(s, timeout_ns, error);
+    struct store_traits *traits = traits_of(s);
     struct layer *l = object_first_layer(s);
     uint64_t sent_ns = env_now_ns(s->env);
     struct t4_object_info own;
@@ -278,6 +334,8 @@ put_once(struct object_store *s, const struct t4_put *put, const uint8_t *sha256
     if (st != T4_OK)
         return report(s, error, st, "put", put->key);
     placed.key = view_key(s->prefix, put->key, room);
+    if (put->condition == T4_PUT_IF_MATCH)
+        placed.if_match = tag_in_form(s, put->if_match, form);
     call.body = put->body;
     call.sha256 = sha256;
     info_init(&own);
@@ -289,22 +347,75 @@ put_once(struct object_store *s, const struct t4_put *put, const uint8_t *sha256
                        own.tag_length);
     if (st != T4_OK)
         return report(s, error, st, "put", put->key);
+    if (form != TAGS_BARE && put->condition == T4_PUT_IF_MATCH &&
+        may_lose_quotes(s, put->if_match))
+        atomic_compare_exchange_strong(&traits->tags, &(enum tag_form){TAGS_UNKNOWN},
+                                       TAGS_QUOTED);
     if (info != NULL)
         *info = own;
     return T4_OK;
 }
 
-t4_status
-object_put_hashed(struct object_store *s, const struct t4_put *put, const uint8_t *sha256,
-                  const struct object_policy *policy, struct t4_object_info *info,
-                  struct error *error)
+/*
+ * The store has refused a tag in quotes, and has never accepted one.  If the object still has that
+ * tag, the quotes may be the cause.  We cannot simply try without them, because a store might
+ * ignore such a tag and overwrite the object.  So the probe decides, on its scratch objects.
+ *
+ * Returns OK if the put should be sent again.  Any other status says that it was not done.
+ */
+static t4_status
+explain_refusal(struct object_store *s, const struct t4_put *put, uint64_t timeout_ns,
+                struct error *error)
+{
+    struct t4_object_info now;
+    struct error why = {};
+    enum store_flaw flaw;
+    t4_status st = object_head(s, put->key, OBJECT_ONCE(timeout_ns), &now, &why);
+
+    if (st == T4_E_NOTFOUND ||
+        (st == T4_OK && !slice_equal(slice_of(now.tag, now.tag_length), put->if_match)))
+        return T4_E_PRECONDITION;
+    if (st == T4_OK && traits_of(s)->tags == TAGS_UNKNOWN)
+        st = probe_now(s, slice_str(PROBE_PREFIX), &flaw, &why);
+    if (traits_of(s)->tags == TAGS_BARE)
+        return T4_OK;
+    if (st == T4_OK || traits_of(s)->tags == TAGS_QUOTED)
+        return T4_E_PRECONDITION;
+    why.status = put_status(st) == T4_E_UNKNOWN ? T4_E_UNAVAILABLE : st;
+    if (error != nullptr)
+        *error = why;
+    return why.status;
+}
+
+/* One try.  With TAGS_UNKNOWN it uses the form that the store wants, and finds that out if need be. */
+static t4_status
+try_put(struct object_store *s, const struct t4_put *put, enum tag_form form,
+        const uint8_t *sha256, uint64_t timeout_ns, struct t4_object_info *info,
+        struct error *error)
+{
+    t4_status st;
+
+    if (form == TAGS_UNKNOWN)
+        form = traits_of(s)->tags;
+    st = put_once(s, put, form, sha256, timeout_ns, info, error);
+    if (st == T4_E_PRECONDITION && form == TAGS_UNKNOWN &&
+        put->condition == T4_PUT_IF_MATCH && may_lose_quotes(s, put->if_match) &&
+        (st = explain_refusal(s, put, timeout_ns, error)) == T4_OK)
+        st = put_once(s, put, traits_of(s)->tags, sha256, timeout_ns, info, error);
+    return st;
+}
+
+static t4_status
+put_with_retries(struct object_store *s, const struct t4_put *put, enum tag_form form,
+                 const uint8_t *sha256, const struct object_policy *policy,
+                 struct t4_object_info *info, struct error *error)
 {
     struct retry r = retry_begin(policy);
     bool is_open = false; /* a try may have had its effect, or may still have it */
     t4_status st;
 
     do {
-        st = put_once(s, put, sha256, r.policy.timeout_ns, info, error);
+        st = try_put(s, put, form, sha256, r.policy.timeout_ns, info, error);
         is_open |= st == T4_E_UNKNOWN;
     } while ((!is_open || r.policy.may_arrive_twice) && retry_again(s, &r, st, error));
     if (!is_open || st == T4_OK || st == T4_E_PRECONDITION)
@@ -312,6 +423,23 @@ object_put_hashed(struct object_store *s, const struct t4_put *put, const uint8_
     if (error != NULL) /* invariant (1): a later refusal settles nothing */
         error->status = T4_E_UNKNOWN;
     return T4_E_UNKNOWN;
+}
+
+t4_status
+object_put_hashed(struct object_store *s, const struct t4_put *put, const uint8_t *sha256,
+                  const struct object_policy *policy, struct t4_object_info *info,
+                  struct error *error)
+{
+    return put_with_retries(s, put, TAGS_UNKNOWN, sha256, policy, info, error);
+}
+
+t4_status
+object_put_in_form(struct object_store *s, const struct t4_put *put, enum tag_form form,
+                   const struct object_policy *policy, struct t4_object_info *info,
+                   struct error *error)
+{
+    ASSERT(form != TAGS_UNKNOWN);
+    return put_with_retries(s, put, form, nullptr, policy, info, error);
 }
 
 /* --- get and head ------------------------------------------------------------------- */

@@ -40,7 +40,8 @@ struct object_policy {
     unsigned tries;          /* if set, so many, however long they take */
     uint64_t first_pause_ns; /* see object_pause_ns() */
     uint64_t busy_pause_ns;  /* if set, only BUSY is tried again, after this pause */
-    bool doubts_loss;        /* NOTFOUND and CORRUPT may pass too */
+    bool is_scratch;  /* a write that tests the store; see object_pace() in probe.h */
+    bool doubts_loss; /* NOTFOUND and CORRUPT may pass too */
     /*
      * A put is sent again even after UNKNOWN.  The caller knows that a late copy does no harm,
      * and that PRECONDITION may then come from its own write.

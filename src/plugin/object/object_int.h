@@ -8,7 +8,7 @@
 
 #include "base/env/thread.h"
 #include "base/usage/gate.h"
-#include "plugin/object/object.h"
+#include "plugin/object/probe.h"
 #include "plugin/store_requests.h"
 
 #define MAX_KEY 1024
@@ -29,6 +29,17 @@ struct store_database {
     struct gate_party party;
     struct store_counts counts;
     uint64_t since_ns; /* [const] */
+};
+
+/* How the store wants an entity tag in If-Match.  Only S3 services differ in that. */
+enum tag_form { TAGS_UNKNOWN, TAGS_QUOTED, TAGS_BARE };
+
+/* What this process has learned about a bucket.  Views, and the guests in one bucket, share it. */
+struct store_traits {
+    _Atomic bool is_probed;
+    _Atomic bool limits_writes; /* it has throttled a write of a scratch object */
+    _Atomic enum tag_form tags;
+    const char *_Atomic unsafe_hint, *_Atomic unsafe_reason; /* set in this order */
 };
 
 /* Objects fetched before they are asked for: ahead.c. */
@@ -71,7 +82,7 @@ struct object_store {
         *database; /* [const] our own, or that of the store we are a view of */
     struct store_database own_database;
     struct object_host *_Atomic guests; /* of the server's own store, once it has any */
-    _Atomic bool *is_probed, own_probe; /* the same for all guests in one bucket */
+    struct store_traits *traits, own_traits;
 
     /* The owner's: the store's time minus our boot clock, and when we saw it (0: never). */
     _Atomic int64_t date_at_boot_ms;
@@ -99,6 +110,27 @@ struct object_store {
 struct object_store *object_current(const struct object_store *s);
 /* Returns the layer that gets its calls. */
 struct layer *object_first_layer(const struct object_store *s);
+
+static inline struct store_traits *
+traits_of(const struct object_store *s)
+{
+    return object_current(s)->traits;
+}
+
+/* object_put() with its tag in this form, whatever the store is known to want. */
+[[nodiscard]] t4_status object_put_in_form(struct object_store *s,
+                                           const struct t4_put *put, enum tag_form form,
+                                           const struct object_policy *policy,
+                                           struct t4_object_info *info,
+                                           struct error *error);
+/* probe.c.  Like object_find_flaw(), but it does not trust an earlier result. */
+t4_status probe_now(struct object_store *s, struct t4_slice prefix,
+                    enum store_flaw *worst, struct error *error);
+#define SCRATCH_TRIES 3u /* of one write, while the store is too busy */
+/* A probe must not wait for a store that may be gone, so it only retries after BUSY. */
+#define SCRATCH_POLICY                                                                   \
+    (&(const struct object_policy){                                                      \
+        .tries = SCRATCH_TRIES, .busy_pause_ns = 1, .is_scratch = true})
 
 /* retry.c.  The tries of one request. */
 struct retry {
@@ -179,7 +211,7 @@ bool ahead_take(struct object_store *s, struct t4_slice key, size_t limit,
  * if two never won, otherwise what went wrong, as a static string.  Sets *lacks_threads if a
  * race could not be run.
  */
-const char *object_race(struct object_store *s, struct t4_slice name,
+const char *object_race(struct object_store *s, struct t4_slice name, enum tag_form form,
                         bool *lacks_threads);
 
 #endif

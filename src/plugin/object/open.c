@@ -277,7 +277,7 @@ object_new(struct env *env)
     s->cancel = &s->cancelled;
     s->database = &s->own_database;
     s->own_database.since_ns = env != NULL ? env_now_ns(env) : 0;
-    s->is_probed = &s->own_probe;
+    s->traits = &s->own_traits;
     ahead_init(&s->ahead);
     mutex_init(&s->ancestry_lock);
     return s;

@@ -9,7 +9,11 @@
  * passed on.
  *
  * A start waits for the probe.  So each check has its own scratch object and thread,
- * and none takes more than five round trips.
+ * and none takes more than five round trips.  They pause between their writes only on a store
+ * that has throttled one (object_pace()).
+ *
+ * Some S3 services accept an entity tag only without its quotes.  If the current tag is refused,
+ * all checks run again in that form.  The process keeps it only if they show that it is compared.
  *
  * Entry points: object_probe(), object_find_flaw().  They run on any thread, and start some
  * of their own.
@@ -23,18 +27,23 @@
 
 #include "base/memory.h"
 #include "base/slice.h"
+#include "base/units.h"
 #include "plugin/object/object_int.h"
 
 #define ATTEMPTS 4 /* of one check, each with another object */
-#define TRIES 3    /* of one step while the store is too busy */
+/* A scratch object of this age belongs to no running test. */
+#define LEFTOVER_MS ((int64_t)(24 * HOUR / MILLISECOND))
+#define LEFTOVERS_MOST 20u /* that one probe deletes: a few more than it can leave */
 
 struct probe {
     struct object_store *store;
-    struct object_policy policy;
+    enum tag_form form;
     struct error *error;
     struct t4_slice key;
     enum store_flaw flaw;
     bool is_reachable;    /* the store has decided one of our puts */
+    bool has_written;     /* we have sent one */
+    int64_t listed_ms;    /* the object's time in a listing; 0: unknown */
     char tag[T4_TAG_MAX]; /* the object's current tag */
     size_t tag_length;
     char old_tag[T4_TAG_MAX];
@@ -70,8 +79,12 @@ put(struct probe *p, uint32_t condition, const char *body, const char *tag, size
                                    .body = slice_str(body),
                                    .if_match = slice_of(tag, n)};
     struct t4_object_info info;
-    t4_status st = object_put(p->store, &request, &p->policy, &info, p->error);
+    t4_status st;
 
+    if (p->has_written)
+        object_pace(p->store);
+    p->has_written = true;
+    st = object_put_in_form(p->store, &request, p->form, SCRATCH_POLICY, &info, p->error);
     p->is_reachable |= st == T4_OK || st == T4_E_PRECONDITION;
     if (st == T4_OK) {
         memcpy(p->old_tag, p->tag, p->tag_length);
@@ -85,7 +98,7 @@ put(struct probe *p, uint32_t condition, const char *body, const char *tag, size
 static t4_status
 get(struct probe *p, struct buffer *got, struct t4_object_info *info)
 {
-    return object_get(p->store, p->key, 0, T4_TO_THE_END, 4096, &p->policy, got, info,
+    return object_get(p->store, p->key, 0, T4_TO_THE_END, 4096, SCRATCH_POLICY, got, info,
                       p->error);
 }
 
@@ -209,6 +222,7 @@ read_replaced(struct probe *p)
 struct seen {
     struct t4_slice key;
     unsigned times;
+    int64_t modified_ms;
 };
 
 static t4_status
@@ -216,8 +230,10 @@ note(void *arg, struct t4_slice key, const struct t4_object_info *info)
 {
     struct seen *s = arg;
 
-    (void)info;
-    s->times += slice_equal(key, s->key);
+    if (slice_equal(key, s->key)) {
+        s->times++;
+        s->modified_ms = info->modified_ms;
+    }
     return T4_OK;
 }
 
@@ -225,22 +241,69 @@ static t4_status
 list(struct probe *p)
 {
     struct seen seen = {.key = p->key};
-    t4_status st = object_list(p->store, p->key, slice_of(NULL, 0), 10, &p->policy, note,
-                               &seen, p->error);
+    t4_status st = object_list(p->store, p->key, slice_of(NULL, 0), 10, SCRATCH_POLICY,
+                               note, &seen, p->error);
 
     if (st != T4_OK)
         return failed(p, st, "listing");
+    p->listed_ms = seen.modified_ms;
     return seen.times == 1 ? T4_OK
                            : refuse(p, FLAW_STALE_LIST,
                                     "an object was not listed right after it was written "
                                     "(list-after-write)");
 }
 
+bool
+object_is_scratch(struct t4_slice key)
+{
+    return slice_has_prefix(key, slice_str(PROBE_PREFIX "probe-")) ||
+           slice_has_prefix(key, slice_str(PROBE_PREFIX "race-")) ||
+           slice_has_prefix(key, slice_str(PROBE_PREFIX "member-"));
+}
+
+struct leftovers {
+    int64_t before_ms;
+    struct t4_slice key[LEFTOVERS_MOST];
+    char room[LEFTOVERS_MOST][64];
+    size_t n;
+};
+
+static t4_status
+note_leftover(void *leftovers, struct t4_slice key, const struct t4_object_info *info)
+{
+    struct leftovers *l = leftovers;
+
+    if (object_is_scratch(key) && key.len <= sizeof *l->room && info->modified_ms > 0 &&
+        info->modified_ms < l->before_ms) {
+        l->key[l->n] = slice_of(memcpy(l->room[l->n], key.data, key.len), key.len);
+        l->n++;
+    }
+    return l->n < LEFTOVERS_MOST ? T4_OK : OBJECT_ENOUGH;
+}
+
+/*
+ * Deletes what a crash or an outage has kept earlier tests from deleting.  Both times come from the
+ * store's listings, so our own clock does not matter.  A failure says nothing about the store.
+ */
+static t4_status
+sweep(struct probe *p)
+{
+    struct leftovers l = {.before_ms = p->listed_ms - LEFTOVER_MS};
+
+    if (object_is_scratch(p->key) &&
+        object_list(p->store, slice_str(PROBE_PREFIX), slice_of(nullptr, 0), OBJECT_PAGE,
+                    OBJECT_ONCE(0), note_leftover, &l, nullptr) == T4_OK)
+        (void)object_remove(p->store, l.key, l.n, OBJECT_ONCE(0), nullptr);
+    return T4_OK;
+}
+
 static t4_status
 remove_scratch(struct probe *p)
 {
-    t4_status st = object_remove(p->store, &p->key, 1, &p->policy, p->error);
+    t4_status st;
 
+    object_pace(p->store);
+    st = object_remove(p->store, &p->key, 1, SCRATCH_POLICY, p->error);
     return st == T4_OK ? T4_OK : failed(p, st, "removing the scratch object");
 }
 
@@ -258,12 +321,13 @@ static step_fn *const STEPS_OF[CHECKS][STEPS] = {
     /* This one uses the tag of a read, and finds a cache that keeps the old version. */
     {create, read_created, match_fresh, read_replaced, remove_scratch},
     {create, match_fresh, match_stale, read_replaced, remove_scratch},
-    {create, match_fresh, list, remove_scratch},
+    {create, match_fresh, list, sweep, remove_scratch},
 };
 
 struct check {
     struct object_store *store;
     struct t4_slice prefix;
+    enum tag_form form;
     step_fn *const *steps;
     struct thread thread;
     t4_status status;
@@ -293,10 +357,7 @@ static bool
 attempt_check(struct check *c)
 {
     /* After any failure but BUSY, the check begins again with another object. */
-    struct probe p = {
-        .store = c->store,
-        .policy = {.tries = TRIES, .busy_pause_ns = object_busy_ns(c->store->env)},
-        .error = &c->error};
+    struct probe p = {.store = c->store, .form = c->form, .error = &c->error};
     struct buffer key = {0};
 
     name_object(c->store, c->prefix, "probe", &key);
@@ -305,8 +366,11 @@ attempt_check(struct check *c)
     for (unsigned i = 0; i < STEPS && c->steps[i] != NULL && c->status == T4_OK; i++)
         c->status = c->steps[i](&p);
     c->flaw = p.flaw;
+    if (c->status != T4_OK && p.is_reachable)
+        object_pace(c->store);
     if (c->status != T4_OK) /* its result does not change the verdict */
-        (void)object_remove(c->store, &p.key, 1, OBJECT_ONCE(0), NULL);
+        (void)object_remove(c->store, &p.key, 1,
+                            p.is_reachable ? SCRATCH_POLICY : OBJECT_ONCE(0), nullptr);
     buffer_free(&key);
     return c->status == T4_E_UNKNOWN || (c->status == T4_E_UNAVAILABLE && p.is_reachable);
 }
@@ -324,10 +388,8 @@ check_main(void *check)
 
 /* Returns what to do about a flaw, or NULL if the plugin's own hint says that. */
 static const char *
-advice(const struct object_store *s, enum store_flaw worst, bool refuses_match)
+advice(const struct object_store *s, enum store_flaw worst)
 {
-    bool is_s3 = object_url_names(object_url(s), "s3", 2);
-
     if (worst == FLAW_LACKS_REQUEST)
         return NULL;
     if (worst == FLAW_STALE_READ || worst == FLAW_STALE_LIST)
@@ -337,42 +399,43 @@ advice(const struct object_store *s, enum store_flaw worst, bool refuses_match)
     if (worst == FLAW_MATCHES_ABSENT)
         return "a delayed write could bring back a lock that was deleted; use a newer "
                "version of this store, or another store";
-    if (is_s3 && worst == FLAW_IGNORES_ABSENT && refuses_match)
-        return "Ceph radosgw does this in a bucket with versioning, where two servers "
-               "could "
-               "overwrite each other's data; use a bucket that has never had versioning";
-    if (is_s3 && worst == FLAW_REFUSES_MATCH)
-        return "Ceph radosgw 16 and 18 accept a tag only without its quotes, so give "
-               "them "
-               "--plugin-option=s3.bare_etags=true (for a second store, use its own "
-               "flag, "
-               "such as --standby-plugin-option; for t4 plugin check, use --set); for "
-               "any "
-               "other service, leave that option out";
+    if (worst == FLAW_REFUSES_MATCH && object_url_names(object_url(s), "s3", 2))
+        return "remove s3.bare_etags if you have set it; otherwise the store accepts a "
+               "tag neither with its quotes nor without them, so use a newer version of "
+               "it, or another store";
     return "two servers could overwrite each other's data there; use a store with "
            "conditional writes (If-None-Match and If-Match), or a newer version of this "
            "one";
 }
 
 /* A flaw is proof, so it counts for more than a request that failed. */
-static t4_status
-report(const struct object_store *s, const struct check *checks, size_t n,
-       enum store_flaw *flaw, struct error *error)
+static const struct check *
+worst_of(const struct check checks[CHECKS + 1])
 {
-    const struct check *worst = &checks[0];
-    bool refuses_match = false;
+    const struct check *worst = checks;
+
+    for (const struct check *c = checks; c <= checks + CHECKS; c++)
+        if (worst->status == T4_OK || c->flaw > worst->flaw)
+            worst = c;
+    ASSERT((worst->flaw != FLAW_NONE) == (worst->status == T4_E_UNSUPPORTED));
+    return worst;
+}
+
+static t4_status
+report(const struct object_store *s, const struct check *worst, enum store_flaw *flaw,
+       struct error *error)
+{
     const char *hint;
 
-    for (size_t i = 0; i < n; i++) {
-        refuses_match |= checks[i].flaw == FLAW_REFUSES_MATCH;
-        if (worst->status == T4_OK || checks[i].flaw > worst->flaw)
-            worst = &checks[i];
-    }
-    ASSERT((worst->flaw != FLAW_NONE) == (worst->status == T4_E_UNSUPPORTED));
     *flaw = worst->flaw;
+    /* The plugin knows the cause.  And the duels may have missed the flaw by chance. */
+    if (object_is_unsafe(s, error)) {
+        *flaw = *flaw > FLAW_RACES ? *flaw : FLAW_RACES;
+        return T4_E_UNSUPPORTED;
+    }
     if (worst->status != T4_OK && error != NULL)
         *error = worst->error;
-    if (*flaw != FLAW_NONE && (hint = advice(s, *flaw, refuses_match)) != NULL)
+    if (*flaw != FLAW_NONE && (hint = advice(s, *flaw)) != NULL)
         error_hint(error, "%s", hint);
     return worst->status;
 }
@@ -386,7 +449,7 @@ check_races(struct check *c)
     const char *found;
 
     name_object(c->store, c->prefix, "race", &name);
-    found = object_race(c->store, buffer_slice(&name), &lacks_threads);
+    found = object_race(c->store, buffer_slice(&name), c->form, &lacks_threads);
     buffer_free(&name);
     if (found != NULL) {
         c->status = refuse(&p, FLAW_RACES, found);
@@ -398,31 +461,65 @@ check_races(struct check *c)
     }
 }
 
+/* The last check stands for the races. */
+static void
+run_checks(struct object_store *s, struct t4_slice prefix, enum tag_form form,
+           struct check checks[CHECKS + 1])
+{
+    for (unsigned i = 0; i <= CHECKS; i++)
+        checks[i] = (struct check){.store = s, .prefix = prefix, .form = form};
+    for (unsigned i = 0; i < CHECKS; i++) {
+        checks[i].steps = STEPS_OF[i];
+        thread_start_or_run(&checks[i].thread, "t4-probe", check_main, &checks[i]);
+    }
+    check_races(&checks[CHECKS]);
+    for (unsigned i = 0; i < CHECKS; i++)
+        thread_join(&checks[i].thread);
+}
+
+/* Every check must have come to its end.  The mildest flaws still allow a single server. */
+static bool
+compares_tags(const struct check checks[CHECKS + 1])
+{
+    for (const struct check *c = checks; c <= checks + CHECKS; c++)
+        if (c->status != T4_OK && (c->flaw == FLAW_NONE || c->flaw > FLAW_RACES))
+            return false;
+    return true;
+}
+
+t4_status
+probe_now(struct object_store *s, struct t4_slice prefix, enum store_flaw *worst,
+          struct error *error)
+{
+    struct check checks[CHECKS + 1];
+    const struct object_store *probed = object_current(s);
+    enum tag_form form = probed->traits->tags == TAGS_BARE ? TAGS_BARE : TAGS_QUOTED;
+    t4_status st;
+
+    *worst = FLAW_NONE;
+    run_checks(s, prefix, form, checks);
+    if (form == TAGS_QUOTED && worst_of(checks)->flaw == FLAW_REFUSES_MATCH &&
+        object_url_names(object_url(s), "s3", 2)) {
+        form = TAGS_BARE;
+        run_checks(s, prefix, form, checks);
+    }
+    if (object_current(s) != probed)
+        return error_set(error, T4_E_UNAVAILABLE, "the store moved during its probe");
+    if (form == TAGS_BARE && compares_tags(checks))
+        probed->traits->tags = TAGS_BARE;
+    st = report(s, worst_of(checks), worst, error);
+    if (st == T4_OK)
+        s->traits->is_probed = true;
+    return st;
+}
+
 t4_status
 object_find_flaw(struct object_store *s, struct t4_slice prefix, enum store_flaw *worst,
                  struct error *error)
 {
-    struct check checks[CHECKS + 1]; /* the last one stands for the races */
-    const struct object_store *probed = object_current(s);
-    t4_status st;
-
     *worst = FLAW_NONE;
-    if (s->host != NULL && *s->is_probed)
-        return T4_OK;
-    for (unsigned i = 0; i < CHECKS; i++) {
-        checks[i] = (struct check){.store = s, .prefix = prefix, .steps = STEPS_OF[i]};
-        thread_start_or_run(&checks[i].thread, "t4-probe", check_main, &checks[i]);
-    }
-    checks[CHECKS] = (struct check){.store = s, .prefix = prefix};
-    check_races(&checks[CHECKS]);
-    for (unsigned i = 0; i < CHECKS; i++)
-        thread_join(&checks[i].thread);
-    if (object_current(s) != probed)
-        return error_set(error, T4_E_UNAVAILABLE, "the store moved during its probe");
-    st = report(s, checks, CHECKS + 1, worst, error);
-    if (st == T4_OK)
-        *s->is_probed = true;
-    return st;
+    return s->host != NULL && s->traits->is_probed ? T4_OK
+                                                   : probe_now(s, prefix, worst, error);
 }
 
 t4_status
@@ -438,14 +535,20 @@ object_check_rights(struct object_store *s, const char *prefix, bool deletes,
                     struct error *error)
 {
     struct error why = {0};
-    struct probe p = {.store = s, .error = &why};
+    struct probe p = {.store = s, .form = TAGS_QUOTED, .error = &why};
     struct buffer key = {0};
     bool is_denied;
 
     name_object(s, slice_str(prefix), "probe", &key);
     p.key = buffer_slice(&key);
-    is_denied = put(&p, T4_PUT_IF_ABSENT, "preview", NULL, 0) == T4_E_DENIED ||
-                (object_remove(s, &p.key, 1, &p.policy, &why) == T4_E_DENIED && deletes);
+    is_denied = put(&p, T4_PUT_IF_ABSENT, "preview", NULL, 0) == T4_E_DENIED;
+    if (!is_denied) {
+        object_pace(s);
+        is_denied =
+            object_remove(s, &p.key, 1, &(struct object_policy){.is_scratch = true},
+                          &why) == T4_E_DENIED &&
+            deletes;
+    }
     buffer_free(&key);
     if (!is_denied)
         return T4_OK;

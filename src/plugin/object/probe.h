@@ -24,6 +24,19 @@ enum store_flaw {
 };
 
 /*
+ * Call it between two writes of a scratch object.  Some stores take one write a second to a name.
+ * So once a write with `is_scratch` in its policy has been throttled, this waits for a second.
+ */
+void object_pace(const struct object_store *s);
+/* Is this the key of an object that the probe or the self-test writes, and soon deletes? */
+bool object_is_scratch(struct t4_slice key);
+
+/* True if the plugin has seen that conditions are not reliable there.  *why then has its words. */
+bool object_is_unsafe(const struct object_store *s, struct error *why);
+/* For callers that use the plugin's table: the tag in the form that the probe has found. */
+struct t4_slice object_tag_to_send(const struct object_store *s, struct t4_slice tag);
+
+/*
  * For a preview: writes and removes a scratch object below `prefix`.  Returns DENIED if the store
  * refuses the write, or with `deletes` the removal.  Other failures say nothing about rights.
  */

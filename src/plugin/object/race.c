@@ -10,6 +10,9 @@
  * writer ahead of it.  So a duel has only two writers, and the next one does not wait for a
  * slow loser.  Every answer still counts, however late it comes.
  *
+ * A store that takes one write a second to a name throttles both writers of the second duel.  They
+ * then compete again a second later, because a retry by each on its own would keep them apart.
+ *
  * Entry point: object_race().  Runs on any thread, and starts some of its own.
  *
  * SPDX-License-Identifier: Apache-2.0
@@ -55,6 +58,7 @@ struct round {
 
 struct race {
     struct object_store *store;
+    enum tag_form form;
     struct mutex lock; /* also held until both writers of a duel have started */
     struct condition changed;
     struct buffer name; /* its objects' names begin with this */
@@ -73,7 +77,8 @@ writer_main(void *arg)
     put.body = slice_str(w->body);
     mutex_lock(&r->lock);
     mutex_unlock(&r->lock);
-    w->status = object_put(r->store, &put, OBJECT_ONCE(0), &w->info, NULL);
+    w->status =
+        object_put_in_form(r->store, &put, r->form, OBJECT_ONCE(0), &w->info, NULL);
     mutex_lock(&r->lock);
     w->has_ended = true;
     condition_broadcast(&r->changed);
@@ -122,7 +127,7 @@ run(struct race *r, struct duel *d)
     for (unsigned i = 0; i < WRITERS; i++) {
         struct writer *w = &d->writers[i];
 
-        w->duel = d;
+        *w = (struct writer){.duel = d};
         snprintf(w->body, sizeof w->body, "writer %u%s", i,
                  d->put.condition == T4_PUT_IF_MATCH ? ", 2" : "");
         thread_start(&w->thread, "t4-race", writer_main, w);
@@ -141,6 +146,21 @@ run(struct race *r, struct duel *d)
     return winner;
 }
 
+/* Only a duel without a winner is repeated, so both of its writers have ended. */
+static const struct writer *
+run_until_won(struct race *r, struct duel *d)
+{
+    for (unsigned tries = 1;; tries++) {
+        const struct writer *winner = run(r, d);
+
+        if (winner != nullptr || r->lacks_threads || tries == SCRATCH_TRIES ||
+            (d->writers[0].status != T4_E_BUSY && d->writers[1].status != T4_E_BUSY))
+            return winner;
+        traits_of(r->store)->limits_writes = true;
+        object_pace(r->store);
+    }
+}
+
 static void
 compete(struct round *round)
 {
@@ -150,13 +170,14 @@ compete(struct round *round)
     const struct writer *winner;
 
     round->create.put = put;
-    winner = run(round->race, &round->create);
+    winner = run_until_won(round->race, &round->create);
     if (winner == NULL) /* the second half needs the tag that a winner gets */
         return;
     put.condition = T4_PUT_IF_MATCH;
     put.if_match = slice_of(winner->info.tag, winner->info.tag_length);
     round->replace.put = put;
-    run(round->race, &round->replace);
+    object_pace(round->race->store);
+    run_until_won(round->race, &round->replace);
 }
 
 /* A writer that is still waiting could create the object again, so its answer comes first. */
@@ -168,7 +189,8 @@ finisher_main(void *arg)
 
     join_writers(&round->create);
     join_writers(&round->replace);
-    (void)object_remove(round->race->store, &key, 1, OBJECT_ONCE(0), NULL);
+    object_pace(round->race->store);
+    (void)object_remove(round->race->store, &key, 1, SCRATCH_POLICY, NULL);
     return NULL;
 }
 
@@ -212,13 +234,14 @@ race_main(void *arg)
 }
 
 const char *
-object_race(struct object_store *s, struct t4_slice name, bool *lacks_threads)
+object_race(struct object_store *s, struct t4_slice name, enum tag_form form,
+            bool *lacks_threads)
 {
     struct race races[RACES];
     const char *found = NULL;
 
     for (unsigned i = 0; i < RACES; i++) {
-        races[i] = (struct race){.store = s};
+        races[i] = (struct race){.store = s, .form = form};
         buffer_append_slice(&races[i].name, name);
         buffer_append_u8(&races[i].name, (uint8_t)('0' + i));
         thread_start_or_run(&races[i].thread, "t4-race", race_main, &races[i]);

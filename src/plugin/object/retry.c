@@ -86,6 +86,13 @@ pause_until_cancelled(const struct object_store *s, uint64_t ns)
     }
 }
 
+void
+object_pace(const struct object_store *s)
+{
+    if (traits_of(s)->limits_writes)
+        pause_until_cancelled(s, SECOND);
+}
+
 bool
 retry_again(const struct object_store *s, struct retry *r, t4_status status,
             struct error *error)
@@ -95,6 +102,10 @@ retry_again(const struct object_store *s, struct retry *r, t4_status status,
 
     ASSERT(p->timeout_ns != 0); /* it comes from retry_begin() */
     r->tries++;
+    if (status == T4_E_BUSY && p->is_scratch) {
+        traits_of(s)->limits_writes = true;
+        ns = SECOND; /* without a jitter, because no other process writes that name */
+    }
     if (status == T4_OK || !deserves_retry(r, status))
         return false;
     if (ns == 0)

@@ -70,7 +70,7 @@ object_view(struct object_store *s, struct branch_folder folder)
     view->cancel = s->cancel;
     view->host = s->host;
     view->database = s->database;
-    view->is_probed = s->is_probed;
+    view->traits = s->traits;
     memcpy(view->layers, s->layers, sizeof view->layers);
     view->n_layers = s->n_layers;
     view->caps = s->caps;

@@ -120,7 +120,7 @@ world_put_if(struct world *w, struct answer *a, const char *name, struct t4_slic
 
     if (tag.len > 0)
         memcpy(own_tag, tag.data, tag.len);
-    request.if_match = slice_of(own_tag, tag.len);
+    request.if_match = object_tag_to_send(w->store, slice_of(own_tag, tag.len));
     call = call_of(a);
     return a->status = w->ops->put(w->handle, &call, &request, &a->info);
 }
