@@ -130,8 +130,24 @@ def with_other_credentials(want):
         TAP.ok(got.pop(b"second") and got == want, "with other credentials, it reads the new primary's copy of the files")
 
 
+def with_a_sealed_production():
+    parent, own = "s3://east/sealed", "s3://jobs/3"
+    admin = s3.grant("admin", database("east", "sealed") + database("jobs", "3"))
+    user = s3.grant("third", policy(policytest.CI_JOB, BUCKET="east", PREFIX="sealed", CI_BUCKET="jobs", JOB="3"))
+    keys = pathlib.Path(s3.directory, "seal.keys")
+    keys.write_text(os.urandom(32).hex())
+    seal = f"--object-store-encryption-key-file={keys}"
+    with admin.start(parent, seal, *EAGER) as production:
+        production.client.put(b"secret", b"value")
+        checkpoint(production)
+        must(admin.run("branch", "fork", "ci", "--into=seal+" + own, seal, "--endpoints=" + production.address))
+        with user.start(own, seal) as job:
+            TAP.equal(everything(job.client), everything(production.client), "the policy is enough for a sealed production")
+
+
 with contextlib.ExitStack() as stack:
-    s3 = stack.enter_context(policytest.Versitygw(["east", "west", "jobs"], ["production", "trusted", "first", "second", "reader"]))
+    s3 = stack.enter_context(policytest.Versitygw(["east", "west", "jobs"], ["production", "trusted", "first", "second", "reader", "admin", "third"]))
+    with_a_sealed_production()
     owner = s3.grant("production", database("east", "prod") + database("west", "prod"))
     trusted = s3.grant("trusted", database("jobs", "1") + database("jobs", "2") + policytest.read_only(database("east", "prod")))
     user = s3.grant("first", job_policy(1, "east"))

@@ -9,6 +9,7 @@ SPDX-License-Identifier: Apache-2.0
 import json
 import os
 import sys
+import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
@@ -20,7 +21,9 @@ if not os.path.exists(t4test.T4.binary):
 
 import policytest  # noqa: E402
 from branchtest import EAGER, ask, checkpoint, everything, fill, must, outgrow, start  # noqa: E402
+from clocktest import Clock  # noqa: E402
 from policytest import policy  # noqa: E402
+from resttest import Rest  # noqa: E402
 from storetest import metric, until  # noqa: E402
 
 PRODUCTION, JOB = "s3://bucket/prod", "s3://bucket/ci/123"
@@ -126,6 +129,48 @@ def server_of_its_own():
     cannot_hurt_production(user)
 
 
+def sealed_production():
+    """Then its prefix is deleted, which the job sees only as denied requests."""
+    names, parent, own = NAMES | {"PREFIX": "sealed", "JOB": "ci/sealed"}, "s3://bucket/sealed", "s3://bucket/ci/sealed"
+    admin = s3.grant("admin", policy(policytest.DATABASE, **names) + policy(policytest.DATABASE, BUCKET="bucket", PREFIX="ci"))
+    user, clock = s3.grant("sealed-job", policy(policytest.CI_JOB, **names)), Clock()
+    with tempfile.NamedTemporaryFile("w") as keys:
+        print(os.urandom(32).hex(), file=keys, flush=True)
+        seal = "--object-store-encryption-key-file=" + keys.name
+        with admin.start(parent, seal, *EAGER) as production:
+            fill(production)
+            checkpoint(production)
+            forked = everything(production.client)
+            must(admin.run("branch", "fork", "ci", "--into=seal+" + own, seal, "--endpoints=" + production.address))
+        status, said = user.run("verify", "--deep", "--object-store=" + own, seal)
+        TAP.ok(status == 0 and was_refused(user) == [], "the job's policy is enough for a sealed production", said, *was_refused(user))
+
+        name = next(key for key in s3.objects if key.startswith("sealed/sst/"))
+        file = s3.objects.pop(name)
+        said = user.run("verify", "--deep", "--object-store=" + own, seal)[1]
+        TAP.ok("allowed to read" in said and "has lost it" in said, "for a denied file of a readable parent, the hint names both causes", said)
+        s3.objects[name] = file
+
+        user.environment |= clock.environment
+        with user.start(own, seal, "--scrub-interval=1s") as job:
+            TAP.equal(everything(job.client), forked, "the job has the sealed keys")
+            assert until(lambda: Rest(job).get("/status")["hydrated"] and metric(job, "t4_scrub_finished_timestamp_seconds") > 0)
+            TAP.equal(metric(job, "t4_store_losses_total"), 0, "its scrub misses nothing, although it has no file of its own yet")
+            with s3.lock:
+                s3.objects = {key: body for key, body in s3.objects.items() if not key.startswith("sealed/")}
+            TAP.ok(until(lambda: "cannot read its parent" in ask(job, "doctor")[1]) and until(lambda: "may have been deleted" in job.log()) and
+                   "has saved its keys" not in job.log(), "a job whose parent was deleted names that as a possible cause", job.log_tail())
+            clock.advance(11 * 60)
+            TAP.ok(until(lambda: "has saved its keys" in job.log()), "if that lasts, it saves its keys", job.log_tail())
+            said = ask(job, "doctor")[1]
+            TAP.ok("may have been deleted" in said and "t4 branch detach" in said, "and doctor says how to end the finding", said)
+            job.kill()
+        with user.start(own, seal) as job:
+            TAP.equal(everything(job.client), forked, "it then survives a lost disk")
+            must(admin.run("branch", "detach", "--object-store=" + own, seal))
+            TAP.ok(until(lambda: "parent" not in ask(job, "doctor")[1]), "the detach works", ask(job, "doctor")[1])
+
+
 with policytest.Amazon() as s3:
     owner = s3.grant("production", policy(policytest.DATABASE, **NAMES))
     trusted = s3.grant("trusted", policy(policytest.DATABASE, BUCKET="bucket", PREFIX="ci") + READS_PRODUCTION)
@@ -143,4 +188,5 @@ with policytest.Amazon() as s3:
     ci_job()
     two_steps()
     server_of_its_own()
+    sealed_production()
 TAP.done()

@@ -78,7 +78,11 @@ examine_parent(struct exam *e)
                finding_add(e, FOUND_PARENT_UNREADABLE, why,
                            "This outside branch cannot read its parent, so a start on an "
                            "empty disk may fail."),
-               NULL, "verify");
+               r.seems_gone ? "Keep the server running, which saves the keys in the "
+                              "branch's own store. If the parent is gone, then detach "
+                              "the branch, with credentials that may list its bucket."
+                            : NULL,
+               r.seems_gone ? "branch detach" : "verify");
         break;
     case PARENT_UNKNOWN:
         advise(

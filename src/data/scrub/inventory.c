@@ -391,13 +391,27 @@ read_parentage(struct inventory *v)
         v->n_faults = before;
 }
 
+/* An outside branch gets a key for names only with its first file.  Without one, a listing of files fails. */
+static bool
+needs_name_key(struct inventory *v, struct objectlog *root)
+{
+    const struct checkpoint_object *c = &v->manifest.newest;
+    bool has_file = false;
+
+    if (c->n_runs == 0 || !seal_covers(object_url(v->options->store)))
+        return false;
+    return !object_is_inherited(v->options->store, c->run[0].term) ||
+           objectlog_list(root, "run/", "", object_note_any, &has_file,
+                          &(struct error){}) != T4_OK ||
+           has_file;
+}
+
 /* These two serve the whole family.  False: no file can be found. */
 static bool
 read_shared(struct inventory *v)
 {
     struct objectlog *root = scrub_open_folder(v->options, (struct branch_folder){0, 0});
-    bool has_names = v->manifest.newest.n_runs == 0 ||
-                     !seal_covers(object_url(v->options->store)) ||
+    bool has_names = !needs_name_key(v, root) ||
                      fetch(v, root, RECORD(SEAL_NAMES_KEY), OBJECT_TEXT_MAX);
 
     if (v->object.len > 0) /* it may be a secret */

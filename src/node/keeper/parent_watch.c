@@ -149,7 +149,7 @@ mend(struct parent_watch *w, const struct parent_report *r)
             LOG_WARN("the object " INHERITS_KEY " was lost, and was written again", NULL);
         w->suspect_loss(w->arg); /* it may have a loss to end */
     }
-    if (status == T4_OK && r->fate == PARENT_RELEASED && !w->is_saved)
+    if (status == T4_OK && (r->fate == PARENT_RELEASED || r->seems_gone) && !w->is_saved)
         status = save(w, &error);
     if (status != T4_OK && status != T4_E_CORRUPT && w->pause_ns == 0 &&
         !w->core->stopping)

@@ -5,6 +5,10 @@
  * first, and we read it second.  So a line without `inherits` means a loss, except in a copy that
  * has the inherited files itself, such as a standby's.
  *
+ * To a caller who may not list it, S3 denies a missing object.  So a parent that was deleted looks
+ * like one that we may not read.  Either way a branch cannot rely on it, and after GONE_NS we take
+ * the denied files for lost, so that the scrub replaces them.
+ *
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/assert.h"
@@ -15,6 +19,8 @@
 #include "plugin/object/parent_int.h"
 
 #define AWAY_NS (2 * MINUTE) /* a server looks more often, and so renews or ends it */
+/* It outlasts a change of policy, and a renewal of credentials. */
+#define GONE_NS (10 * MINUTE)
 #define WARNING_LEAST_MS (10 * MINUTE / MILLISECOND)
 #define WARNING_MOST_MS (24 * HOUR / MILLISECOND)
 #define MAIN ((struct branch_folder){0, 0})
@@ -117,21 +123,48 @@ note_move(struct object_store *parent, const char *url,
 static void
 note_unreadable(const char *url, t4_status status, struct parent_report *out)
 {
+    const char *hint = "if the parent has moved, give its new URL with --parent-store";
+
     out->fate = PARENT_UNREADABLE;
-    if (status == T4_E_NOTFOUND)
+    if (status == T4_E_NOTFOUND) {
         error_set(&out->why, status,
                   "the parent's store %s has no registry of branches, so it has probably "
                   "moved or was deleted",
                   url);
-    else
+    } else if (out->seems_gone) {
+        error_wrap(&out->why,
+                   "the parent's store %s has denied access for over %d minutes, so it "
+                   "may have been deleted",
+                   url, (int)(GONE_NS / MINUTE));
+        hint = "keep the branch's server running, which saves its keys in the branch's "
+               "own store. If the parent is gone, then run t4 branch detach with "
+               "credentials that may list the parent's bucket; otherwise allow this "
+               "branch to read the parent again";
+    } else {
         error_wrap(&out->why, "the parent's store %s cannot be read", url);
+        if (status == T4_E_DENIED)
+            hint = "this branch must be allowed to read that store, and needs its seal "
+                   "keys; --parent-plugin-option gives it other credentials, and "
+                   "--parent-store another URL. If nothing was changed, the parent may "
+                   "have been deleted: keep the branch's server and its data directory, "
+                   "which can save its keys";
+    }
     out->why.status = status;
-    error_hint(&out->why,
-               status == T4_E_DENIED
-                   ? "this branch must be allowed to read that store, and needs its seal "
-                     "keys; --parent-plugin-option gives it other credentials, and "
-                     "--parent-store another URL"
-                   : "if the parent has moved, give its new URL with --parent-store");
+    error_hint(&out->why, "%s", hint);
+}
+
+/* Call it with each result of reading the parent's registry. */
+static bool
+seems_gone(struct parent_link *link, t4_status status, uint64_t now)
+{
+    uint64_t at = 0;
+
+    if (status != T4_E_DENIED && status != T4_E_NOTFOUND) {
+        link->gone_at_ns = 0;
+        return false;
+    }
+    return !atomic_compare_exchange_strong(&link->gone_at_ns, &at, now + GONE_NS) &&
+           now >= at;
 }
 
 static void
@@ -145,6 +178,7 @@ ask_parent(struct object_store *s, const struct object_policy *policy, bool read
 
     if (status == T4_OK)
         status = read_lines(parent, &known->ancestry, policy, out);
+    out->seems_gone = seems_gone(link, status, env_now_ns(s->env));
     if (status != T4_OK) {
         note_unreadable(known->url, status, out);
     } else if (out->fate == PARENT_RELEASED) {
@@ -163,10 +197,10 @@ ask_parent(struct object_store *s, const struct object_policy *policy, bool read
     if (out->fate != PARENT_KEEPS)
         out->created_ms = out->until_ms = 0;
     /* A store that answers and has nothing is not away.  The scrub must repair that loss. */
-    link->away_until_ns =
-        status != T4_OK && status != T4_E_NOTFOUND && status != T4_E_CORRUPT
-            ? env_now_ns(s->env) + AWAY_NS
-            : 0;
+    link->away_until_ns = status != T4_OK && status != T4_E_NOTFOUND &&
+                                  status != T4_E_CORRUPT && !out->seems_gone
+                              ? env_now_ns(s->env) + AWAY_NS
+                              : 0;
 }
 
 static void
@@ -396,8 +430,7 @@ parent_explain(struct object_store *s, t4_status status, uint64_t timeout_ns,
         find_cause(s, OBJECT_ONCE(timeout_ns), &r);
     else if (object_is_passing(status))
         link->away_until_ns = env_now_ns(s->env) + AWAY_NS;
-    /* To a caller who may not list it, S3 denies a missing object. */
-    if (r.fate == PARENT_RELEASED && status == T4_E_DENIED)
+    if ((r.fate == PARENT_RELEASED || r.seems_gone) && status == T4_E_DENIED)
         status = T4_E_NOTFOUND;
     if (status == T4_E_NOTFOUND && !atomic_exchange(&link->has_warned, true))
         LOG_WARN("the parent's store lacks a file that this branch has inherited",
@@ -409,8 +442,10 @@ parent_explain(struct object_store *s, t4_status status, uint64_t timeout_ns,
     if (r.fate != PARENT_NONE && (status == T4_E_NOTFOUND || r.fate != PARENT_KEEPS))
         error_hint(error, "%s", r.why.hint);
     else if (status == T4_E_DENIED)
-        error_hint(error, "this branch must be allowed to read that store; "
-                          "--parent-plugin-option gives it other credentials");
+        error_hint(error, "either this branch must be allowed to read that object, for "
+                          "example with other credentials in --parent-plugin-option; or "
+                          "the parent has lost it, which S3 also reports as denied, so "
+                          "run t4 recover with the parent's store");
     return status;
 }
 

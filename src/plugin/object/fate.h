@@ -25,7 +25,8 @@ enum parent_fate {
 
 struct parent_report {
     enum parent_fate fate;
-    bool lacks_inherits;           /* that object is missing or damaged */
+    bool lacks_inherits; /* that object is missing or damaged */
+    bool seems_gone;     /* if UNREADABLE: its registry has long been missing or denied */
     uint64_t created_ms, until_ms; /* if it KEEPS; until_ms is 0 without an expiry */
     struct error why;              /* for the last four fates */
 };

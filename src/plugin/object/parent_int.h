@@ -22,6 +22,8 @@ struct parent_link {
     struct parent_report report; /* [lock] the last one; PARENT_NONE until there is one */
     _Atomic bool is_detached;
     _Atomic uint64_t away_until_ns;
+    _Atomic uint64_t
+        gone_at_ns; /* if its registry stays missing or denied; otherwise 0 */
 };
 
 /* Guests and parents have no link: only the operator's own store may send us elsewhere. */
