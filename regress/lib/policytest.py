@@ -59,7 +59,7 @@ class User:
     def start(self, url, *options):
         return start(self.t4(url, "--take-over-now", *options))
 
-    def request(self, method, path, body=b""):
+    def request(self, method, path, body=b"", conditions=None):
         """Sends a request to the S3 server without t4, and returns the status. A query must be in canonical form."""
         now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         scope, digest = now[:8] + "/us-east-1/s3/aws4_request", hashlib.sha256(body).hexdigest()
@@ -70,7 +70,7 @@ class User:
             key = object_servers.sign(key, part)
         headers["Authorization"] = f"AWS4-HMAC-SHA256 Credential={self.name}/{scope}, SignedHeaders={';'.join(headers)}, Signature={key.hex()}"
         with contextlib.closing(http.client.HTTPConnection(headers["host"], timeout=object_servers.SECONDS)) as connection:
-            connection.request(method, path, body, headers)
+            connection.request(method, path, body, headers | (conditions or {}))
             return connection.getresponse().status
 
 

@@ -5,6 +5,7 @@ SPDX-License-Identifier: Apache-2.0
 """
 
 import contextlib
+import hashlib
 import json
 import os
 import re
@@ -13,11 +14,14 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import policytest
 import storetest
 import t4test
+from branchtest import ask
 from clustertest import Cluster, Member, retry, wait_for
 from losstest import DURABLE, durable_put
 from object_servers import ID, SECRET
@@ -39,7 +43,7 @@ class Site(Cluster):
 
     def __init__(self, s3: Store, elections: str) -> None:
         self.s3, self.is_single = s3, elections == "single"
-        self.access = (f"--plugin-option=s3.endpoint={s3.url}", *s3.settings)
+        self.access = (f"--plugin-option=s3.endpoint={s3.url}",)
         super().__init__(*self.access, *BUSY)
         self.store.close()
         self.store = storetest.Store("s3://bucket/" + elections)
@@ -268,16 +272,68 @@ def notices(site: Site, name: str) -> None:
 
 
 def is_called_safe(s3: Store, name: str) -> None:
-    done = subprocess.run([t4test.T4.binary, "plugin", "check", "--json", "--allow-refused-keys", "s3://bucket/scratch", "--set", "s3.endpoint=" + s3.url,
-                           *(word.replace("--plugin-option", "--set") for word in s3.settings)], capture_output=True, text=True, timeout=900, check=False)
+    done = subprocess.run([t4test.T4.binary, "plugin", "check", "--json", "--allow-refused-keys", "s3://bucket/scratch", "--set", "s3.endpoint=" + s3.url],
+                          capture_output=True, text=True, timeout=900, check=False)
     *rules, last = map(json.loads, done.stdout.splitlines())
     TAP.ok(last["verdict"] == "cluster", f"{name}: t4 plugin check calls it safe for a cluster",
            last, *(rule for rule in rules if rule.get("ok") is False), done.stderr)
 
 
+def has_known_habits(ceph: Ceph, name: str) -> None:
+    """It has buckets of its own, because versioning cannot be undone."""
+    owner, user, is_old = policytest.User(ceph, ID, SECRET), policytest.User(ceph, "limited"), ceph.release == 18
+    url, numbers = "s3://habits/owned", iter(range(1000))
+
+    def set_versioning(status: str) -> None:
+        assert owner.request("PUT", "/habits?versioning=", f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>".encode()) == 200
+
+    def create(key: str) -> int:
+        return int(owner.request("PUT", "/habits/" + key, b"one", {"If-None-Match": "*"}))
+
+    def replace(form: str) -> int:
+        assert create(key := str(next(numbers))) == 200
+        return int(owner.request("PUT", "/habits/" + key, b"two", {"If-Match": form % hashlib.md5(b"one").hexdigest()}))
+
+    def has_two_winners() -> bool:
+        with ThreadPoolExecutor(2) as pool:
+            return any(list(pool.map(create, [str(next(numbers))] * 2)) == [200, 200] for _ in range(20))
+
+    def is_refused() -> bool:
+        with owner.t4(url + "-new") as server:
+            return bool(server.start(wait=False).wait(60) == 1 and "versioning" in server.log_tail(2))
+
+    ceph.add_user(user.name, user.secret)
+    assert owner.request("PUT", "/habits") == owner.request("PUT", "/unversioned") == 200
+    TAP.equal([replace('"%s"'), replace("%s")], [412 if is_old else 200, 200], f"{name}: only release 18 refuses a tag in quotes")
+    statements = [statement | {"Principal": {"AWS": ["arn:aws:iam:::user/" + user.name]}}
+                  for statement in policytest.policy(policytest.DATABASE, BUCKET="habits", PREFIX="db")]
+    assert owner.request("PUT", "/habits?policy=", json.dumps({"Version": "2012-10-17", "Statement": statements}).encode()) < 300
+    TAP.equal(user.request("GET", "/habits/db/missing"), 403 if is_old else 404, f"{name}: only release 18 needs the policy without its condition")
+    TAP.ok(not has_two_winners(), f"{name}: without versioning, one of two writers wins")
+
+    if not is_old:
+        with user.start("s3://habits/db") as server:
+            TAP.ok(server.client.put(b"key"), f"{name}: a first start works with that policy")
+    with owner.start(url) as server:
+        server.client.put(b"key", b"value")
+        set_versioning("Enabled")
+        TAP.ok(has_two_winners(), f"{name}: with versioning, both win")
+        TAP.ok("conditions_unsafe" in (said := ask(server, "doctor", "--json")[1]), f"{name}: the running server reports that", said)
+        TAP.ok(is_refused(), f"{name}: a start is refused, and names versioning")
+        set_versioning("Suspended")
+        server.stop()
+    TAP.equal([create("again"), owner.request("DELETE", "/habits/again"), create("again")], [200, 204, 412],
+              f"{name}: once versioning is suspended, a deleted object cannot be created again")
+    TAP.ok(is_refused(), f"{name}: so a start is still refused")
+    status, said = owner.run("store", "move", "--object-store=" + url, "--to=s3://unversioned/db")
+    assert status == 0, said
+    with owner.start("s3://unversioned/db") as server:
+        TAP.equal(server.client.range(b"key").kvs[0].value, b"value", f"{name}: t4 store move saves the database")
+
+
 STORES: dict[str, tuple[Callable[[], Store], Callable[[Site, str], None]]] = {
+    "ceph20": (lambda: Ceph(20), survives),
     "ceph18": (lambda: Ceph(18), survives),
-    "ceph16": (lambda: Ceph(16), survives),
     "seaweedfs": (lambda: Seaweedfs("sync"), survives),
     "seaweedfs-unsynced": (Seaweedfs, notices),
     "versitygw-unsynced": (Versitygw, notices),
@@ -287,7 +343,8 @@ STORES: dict[str, tuple[Callable[[], Store], Callable[[Site, str], None]]] = {
 def main() -> None:
     os.environ.update(storetest.NOBODY, AWS_ACCESS_KEY_ID=ID, AWS_SECRET_ACCESS_KEY=SECRET, AWS_REGION="us-east-1")
     for store, (make, story) in STORES.items():
-        cases = [case for case in ("verdict", "single", "lock", "majority") if re.search(os.environ.get("CASES", ""), f"{store} {case}")]
+        cases = ["verdict", *["habits"] * store.startswith("ceph"), "single", "lock", "majority"]
+        cases = [case for case in cases if re.search(os.environ.get("CASES", ""), f"{store} {case}")]
         if not cases:
             continue
         with make() as s3:
@@ -299,6 +356,9 @@ def main() -> None:
                 try:
                     if case == "verdict":
                         is_called_safe(s3, name)
+                    elif case == "habits":
+                        assert isinstance(s3, Ceph)
+                        has_known_habits(s3, name)
                     else:
                         with Site(s3, case) as site:
                             story(site, name)

@@ -27,7 +27,7 @@ BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 
 def run(*command: str | Path) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, errors="replace", timeout=300, check=False)
     assert done.returncode == 0, f"{command} failed:\n{done.stdout}{done.stderr}"
     return done.stdout
 
@@ -91,8 +91,6 @@ class Disk:
 
 class Store(gcs_servers.Process):
     """An S3 server with the bucket "bucket"."""
-
-    settings: tuple[str, ...] = ()  # what t4 needs for this server
 
     def __init__(self, mount_options: str = "defaults") -> None:
         super().__init__()
@@ -170,11 +168,9 @@ class Daemon(gcs_servers.Process):
 class Ceph(Store):
     """One monitor, one OSD with BlueStore, and radosgw. Nothing about syncs differs from Ceph's defaults."""
 
-    settings = ("--plugin-option=s3.bare_etags=true",)
-
     def __init__(self, release: int) -> None:
         super().__init__()
-        self.root = PROGRAMS / f"ceph{release}"
+        self.release, self.root = release, PROGRAMS / f"ceph{release}"
         self.libraries = self.root / f"usr/lib/{platform.machine()}-linux-gnu"
         self.conf = Path(self.directory, "ceph.conf")
         self.monitor = Daemon(self.command("ceph-mon", "-f", "-i", "a"))
@@ -239,8 +235,11 @@ ms bind port max = {self.osd.port + 1000}
         run(*self.program("python3"), self.root / "usr/bin/ceph", "-c", self.conf, "osd", "new", osd)
         run(*self.command("ceph-osd", "--mkfs", "-i", "0", "--osd-uuid", osd))
         self.osd.start()
-        run(*self.command("radosgw-admin", "user", "create", "--uid=t4", "--display-name=t4", "--access-key=" + ID, "--secret-key=" + SECRET))
+        self.add_user(ID, SECRET)
         super().create()
+
+    def add_user(self, name: str, secret: str) -> None:
+        run(*self.command("radosgw-admin", "user", "create", "--uid=" + name, "--display-name=" + name, "--access-key=" + name, "--secret-key=" + secret))
 
     def start(self) -> "Ceph":
         for daemon in self.monitor, self.osd:
