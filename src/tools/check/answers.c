@@ -207,6 +207,9 @@ check_answers(struct check *c, const char *url)
     own = *c;
     own.options = &options;
     if (world_open(&f.world, &own, wrapped)) {
+        if (object_url_names(url, "s3",
+                             2)) /* this client must learn the form of tags too */
+            (void)object_probe(f.world.store, slice_str(f.world.prefix), nullptr);
         check_before(&f);
         check_after(&f);
         check_late(&f);
