@@ -640,16 +640,19 @@ objectlog_replace_archive(struct objectlog *c, const struct objectlog_tail *t,
     const struct chain_floor end = c->manifest.floor;
     char key[ARCHIVE_KEY_BYTES];
     struct archive a;
-    struct found old;
-    t4_status status = find(c, t->next_slot, &old, error);
+    struct listing listing = {};
+    struct span old = {};
+    t4_status status = find(c, t->next_slot, &listing, &old, error);
+    bool has_old = status == T4_OK;
 
+    buffer_free(&listing.spans);
     memcpy(begin.hash, t->hash, HASH_BYTES);
     if (status == T4_OK || status == T4_E_CORRUPT)
         status = objectlog_archive_again(c, c->manifest.term, &begin, &end, &a, error);
     if (status != T4_OK)
         return status;
     archive_key(key, old.first, old.last);
-    if (old.any && (old.first != begin.next_slot || old.last + 1 != a.end.next_slot))
+    if (has_old && (old.first != begin.next_slot || old.last + 1 != a.end.next_slot))
         status = objectlog_remove(c, (struct t4_slice[]){slice_str(key)}, 1, error);
     archive_free(&a);
     return status;

@@ -252,7 +252,7 @@ t4_status objectlog_look_at_lock(struct objectlog *c, struct error *error);
  * After a take-over, appending continues at that tail.  CORRUPT names the slot.  INVALID:
  * the log below a kept checkpoint was removed, and the place is there.  The indexes skip
  * one at each restore in place, and no state carries over such a gap.  A lost segment looks like
- * the tail, so a reader of the newest state needs objectlog_read_to_end() of damage.h.
+ * the tail, so a reader of the newest state needs objectlog_read_to_end() of survey.h.
  */
 t4_status objectlog_read(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
                          struct objectlog_tail *tail, struct error *error);
