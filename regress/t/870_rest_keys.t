@@ -60,6 +60,10 @@ def conditions():
     TAP.equal([R.put("/keys/" + key, b"x", {name: tag})["cause"] for key, name, tag in (
         ("c", "If-None-Match", "*"), ("c", "If-Match", '"1"'), ("gone", "If-Match", first))],
         ["key-exists", "key-changed", "key-deleted"], "the cause tells failed conditions apart")
+    etag = R.put("/keys/zero", b"a\0b").headers["ETag"]
+    TAP.equal(R.put("/keys/zero", b"x", {"If-Match": first})["detail"], f"the key exists with ETag {etag}, so nothing was written",
+              "a failed condition names the key's ETag")
+    R.delete("/keys/zero")
     TAP.equal([R.get(key_path("a; b"))["summary"], R.get("/branches/a")["summary"], R.get("/moment", at="a; b")["summary"]],
               ['the key "a; b" does not exist', "there is no such branch", '"a; b" is not a time, a revision or the label of a mark'],
               "a summary leaves the advice out, and keeps what the user typed")

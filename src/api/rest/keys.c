@@ -112,15 +112,20 @@ add_condition(struct rest_call *c, json_t *txn, const char *header, bool must_ma
 static void
 fail_precondition(struct rest_call *c, json_t *current)
 {
+    struct t4_slice text = rest_slice(current); /* an item is already in its wire form */
+    json_t *kv;
+
     if (current == NULL) {
         rest_fail(c, PROBLEM_PRECONDITION,
                   "the key does not exist, so nothing was written");
         rest_set_text(c->out, "cause", "key-deleted");
         return;
     }
+    kv = json_loadb((const char *)text.data, text.len, JSON_ALLOW_NUL, nullptr);
     rest_fail(c, PROBLEM_PRECONDITION,
-              "the key exists with ETag " ETAG_FORMAT ", so nothing was written",
-              rest_int(current, "mod_revision"));
+              "the key exists with ETag \"%s\", so nothing was written",
+              rest_text(kv, "mod_revision"));
+    json_decref(kv);
     rest_set_text(c->out, "cause",
                   http_header(c->http, "If-Match") != nullptr ? "key-changed"
                                                               : "key-exists");
