@@ -107,12 +107,15 @@ fault_log(struct t4_store *s, const char *what, struct t4_slice key, t4_status s
         s->host->log(s->host, T4_LOG_ERROR, "cannot write to the file of fault.log");
 }
 
+/* Of all stores, because each database of a fleet may have its own. */
+static _Atomic uint64_t rounds;
+
 /* Requests that overlap share a round, because they began after the same number of rounds. */
 static void
 end_round(struct t4_store *s, uint64_t rounds_before)
 {
     if (s->rounds_file >= 0 &&
-        atomic_compare_exchange_strong(&s->rounds, &rounds_before, rounds_before + 1) &&
+        atomic_compare_exchange_strong(&rounds, &rounds_before, rounds_before + 1) &&
         write(s->rounds_file, ".", 1) != 1)
         s->host->log(s->host, T4_LOG_ERROR, "cannot write to the file of fault.rounds");
 }
@@ -192,7 +195,7 @@ begin(struct t4_store *s, struct t4_call *call, unsigned kind, struct t4_slice k
     const struct fault_plugin *p = s->plugin;
     struct fault_script *script = s->host->alloc(s->host, sizeof *script);
     const struct fault_rule *rule;
-    uint64_t rounds_before = s->rounds;
+    uint64_t rounds_before = rounds;
     double d[DRAWS], ms;
     t4_status st;
 

@@ -90,7 +90,6 @@ struct t4_store {
     const struct t4_object_ops *inner_ops; /* [const] */
     struct t4_store *inner;                /* [const] */
     int log, rounds_file;                  /* [const] -1: none */
-    _Atomic uint64_t rounds;
 
     pthread_mutex_t mutex;
     /* CLOCK_MONOTONIC: for new jobs, finished jobs, and stopping. */

@@ -29,7 +29,7 @@
 #include "sites/standby/standby.h"
 #include "tools/backup/backup.h"
 
-#define READERS 16u
+#define READERS 64u
 #define PATIENCE_NS                                                                      \
     (10 * SECOND) /* for one request; a lost store must not hold up the rest */
 

@@ -16,7 +16,7 @@
 #include "recover/repair/repair_int.h"
 
 #define ATTEMPTS 5u /* against other writers */
-#define AT_ONCE 16u /* tenants, or branches of one depth */
+#define AT_ONCE 32u /* tenants, or branches of one depth; each may have 8 connections */
 
 /* Main and its branches. */
 struct family {
