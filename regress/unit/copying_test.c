@@ -906,10 +906,28 @@ only_passing_failures_are_retried(void **state)
     copier_free(c);
 }
 
+static void
+a_round_notices_a_lost_end_that_an_unreleased_lock_shows(void **state)
+{
+    struct db *d = &family.main;
+    struct store_image copy = {};
+
+    (void)state;
+    begin("wwa");
+    d->lock.released_index = d->last.index + 1;
+    for (int64_t more = -1; more <= 1; more += 2) { /* less: a reset has given it up */
+        d->lock.released_revision = d->last.revision + more;
+        db_put_lock(d);
+        EXPECT((round_to(nullptr, &copy) == T4_OK) == (more < 0));
+        image_free(&copy);
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_round_notices_a_lost_end_that_an_unreleased_lock_shows),
         cmocka_unit_test(each_step_is_copied),
         cmocka_unit_test(a_copy_catches_up_from_any_step),
         cmocka_unit_test(the_last_copy_can_repeat_each_earlier_image),

@@ -29,7 +29,10 @@ enum event {
     OTHER_LOCK,
     OTHER_CLAIM,
     GROWTH,
-    STRANGER
+    STRANGER,
+    OLD_DECISION, /* by release 0.6.0 */
+    OLD_ABORT,    /* the same, and then a server starts */
+    ATTACHMENT
 };
 
 static struct stock *source, target; /* their requests take no detour */
@@ -154,6 +157,21 @@ happen(void)
     case STRANGER:
         buffer_append(&b, "mine", 4);
         return create(&target, "notes", T4_PUT_ANY, &b);
+    case OLD_DECISION:
+        other = lock_in(source);
+        other.move = MOVE_DONE;
+        lock_encode(&b, &other);
+        return create(source, LOCK_KEY, T4_PUT_ANY, &b);
+    case OLD_ABORT:
+        moment = "";
+        other = source->leader;
+        other.counter += 3;
+        other.released = false;
+        lock_encode(&b, &other);
+        return create(source, LOCK_KEY, T4_PUT_ANY, &b);
+    case ATTACHMENT:
+        buffer_printf(&b, "s3://fleet");
+        return create(source, FLEET_KEY, T4_PUT_ANY, &b);
     default: return true;
     }
 }
@@ -408,6 +426,10 @@ branches_and_attached_databases_stay(void **state)
     assert_int_equal(act(o, MOVE_DRY_RUN, &result, &error), T4_E_INVALID);
     stock_put(source, FLEET_KEY, slice_str("")); /* as after a detach */
     assert_int_equal(act(o, MOVE_DRY_RUN, &result, &error), T4_OK);
+    event = ATTACHMENT;
+    moment = LOCK_KEY;
+    assert_int_equal(move_store(&watched, &result, &error), T4_E_INVALID);
+    assert_int_equal(lock_in(source).move, MOVE_NONE);
     stock_remove(source, FLEET_KEY);
 }
 
@@ -496,6 +518,29 @@ a_move_of_the_last_release_is_finished_or_aborted(void **state)
     }
 }
 
+static void
+an_abort_spares_a_move_that_the_last_release_decides_meanwhile(void **state)
+{
+    (void)state;
+    leave_as_release_0_6(MOVE_BEGUN);
+    event = OLD_DECISION;
+    moment = TRANSIT_KEY;
+    assert_int_equal(act(watched, MOVE_ABORT, &result, &error), T4_E_INVALID);
+    assert_true(has(&target, MANIFEST_KEY));
+}
+
+static void
+a_retry_does_not_mark_the_lock_of_a_running_server(void **state)
+{
+    (void)state;
+    start_over(&source->leader);
+    event = OLD_ABORT;
+    moment = MANIFEST_KEY;
+    assert_int_equal(move_store(&watched, &result, &error), T4_E_INVALID);
+    assert_non_null(strstr(error.message, "is in use"));
+    assert_int_equal(lock_in(source).move, MOVE_NONE);
+}
+
 /* Members of a cluster that have restored one snapshot may have the same bytes under the same URL. */
 static void
 a_copy_of_the_source_does_not_share_its_target(void **state)
@@ -573,6 +618,8 @@ main(int argc, char **argv)
         cmocka_unit_test(
             a_strangers_object_stops_it_and_an_abort_removes_only_known_objects),
         cmocka_unit_test(a_move_of_the_last_release_is_finished_or_aborted),
+        cmocka_unit_test(an_abort_spares_a_move_that_the_last_release_decides_meanwhile),
+        cmocka_unit_test(a_retry_does_not_mark_the_lock_of_a_running_server),
         cmocka_unit_test(a_copy_of_the_source_does_not_share_its_target),
         cmocka_unit_test(a_moved_store_whose_lock_was_replaced_does_not_count_as_copied),
         cmocka_unit_test(

@@ -19,6 +19,7 @@
 #include "format/epoch.h"
 #include "format/servers.h"
 #include "format/text.h"
+#include "format/transit.h"
 #include "holdings.h"
 #include "include/t4.h"
 #include "recover/reseed/donor_int.h"
@@ -36,6 +37,7 @@
 
 static char folder[SCRATCH_ROOM], data[PATH_BYTES], old[PATH_BYTES], new[PATH_BYTES];
 static const char *engine;
+static bool as_primary;
 static T4__V1__ReseedResponse *r; /* to the last step */
 static struct error error;
 static struct stock at; /* only `store` is used */
@@ -102,7 +104,8 @@ ask(const char *url, T4__V1__ReseedRequest q)
     assert_null(backends_options_make(&set, &stores, &(const char *){NULL}));
     assert_int_equal(backends_load_engine(&backends, &stores, &error), T4_OK);
     assert_int_equal(
-        donor_open(&(struct donor_options){&set, &stores, &backends, .data_dir = data},
+        donor_open(&(struct donor_options){&set, &stores, &backends, .data_dir = data,
+                                           .is_primary = as_primary},
                    &d, &error),
         T4_OK);
     q.to = q.to != NULL ? q.to : own.to;
@@ -241,6 +244,7 @@ set_up(void **state)
     snprintf(data, sizeof data, "%s/data", folder);
     snprintf(old, sizeof old, "file://%s/old", folder);
     snprintf(new, sizeof new, "file://%s/new", folder);
+    as_primary = false;
     engine = *state != NULL ? "memory" : "lmdb";
     serve(data, old, *state != NULL ? *state : "6", 3, 1);
     look_at(old);
@@ -716,6 +720,26 @@ a_branch_keeps_its_line_and_retires_only_a_lost_parent(void **state)
     assert_registry_is_in_epoch();
 }
 
+static void
+a_moved_store_that_is_filled_again_forgets_its_move(void **state)
+{
+    char *names[] = {(char[]){OWN_DATABASE}};
+    struct buffer b = {};
+
+    (void)state;
+    leave(&(struct remains){"clm", .move = MOVE_DONE});
+    transit_encode(&b, &(struct transit){3, 1, TRANSIT_MOVED, .to = "x"});
+    put(TRANSIT_KEY, &b);
+    assert_int_equal(ASK(old, EXAMINE, .n_replaces = 1, .replaces = names), T4_E_EXISTS);
+    as_primary = true;
+    assert_int_equal(ASK(old, EXAMINE, .n_replaces = 1, .replaces = names), T4_OK);
+    assert_int_equal(ASK(old, SEED, .term = r->term, .last_index = r->last_index,
+                         .jump_above = r->revision, .n_replaces = 1, .replaces = names),
+                     T4_OK);
+    assert_true(read_lock() && lock.move == MOVE_NONE);
+    assert_int_equal(get(TRANSIT_KEY).len, 0);
+}
+
 #define CASE(name, format)                                                               \
     cmocka_unit_test_prestate_setup_teardown(name, set_up, tear_down, format)
 
@@ -731,6 +755,7 @@ main(int argc, char **argv)
         CASE(a_copy_is_told_whether_a_reseeded_store_has_its_writes, NULL),
         CASE(a_log_of_several_segments_arrives_whole, newest),
         CASE(the_previous_store_is_fenced_unless_another_uses_it, NULL),
+        CASE(a_moved_store_that_is_filled_again_forgets_its_move, NULL),
         CASE(a_branch_keeps_its_line_and_retires_only_a_lost_parent, NULL)};
 
     cmocka_set_test_filter(argc > 1 ? argv[1] : NULL);

@@ -639,6 +639,34 @@ a_promotion_in_each_state(void **state)
 }
 
 static void
+a_promotion_rebuilds_all_of_an_archive_that_passes_the_checkpoint(void **state)
+{
+    static const char *const stories[] = {"wwcww", "wwawwcww"};
+
+    (void)state;
+    for (size_t k = 0; k < 2 * COUNT(stories); k++) {
+        const struct manifest_object *m = &family.main.m;
+        char key[ARCHIVE_KEY_BYTES];
+        uint64_t first;
+
+        CASE("variant %zu", k);
+        prepare(stories[k / 2], "");
+        first = m->floor.next_slot;
+        play(&family, "a");
+        EXPECT(follow(&(struct follower_progress){}) == T4_OK);
+        archive_key(key, first, m->floor.next_slot - 1);
+        for (uint64_t slot = first; slot < m->floor.next_slot; slot++)
+            put(west.store, slot_name(slot), item_of(&saved[1], slot_name(slot))->body);
+        put(west.store, key, slice_str("damaged"));
+        if (k % 2 == 1) /* only the part after the checkpoint can be saved */
+            erase(west.store, slot_name(m->newest.place.next_slot - 1));
+        EXPECT(promotion_run(&sites, &error) == T4_OK);
+        if (k % 2 == 0)
+            EXPECT(verified(west.store, MAIN).last_index == family.main.last.index + 1);
+    }
+}
+
+static void
 only_the_old_site_is_fenced(void **state)
 {
     enum {
@@ -786,6 +814,8 @@ main(int argc, char **argv)
         cmocka_unit_test(an_abort_in_each_state),
         cmocka_unit_test(a_server_in_each_state),
         cmocka_unit_test(a_promotion_in_each_state),
+        cmocka_unit_test(
+            a_promotion_rebuilds_all_of_an_archive_that_passes_the_checkpoint),
         cmocka_unit_test(only_the_old_site_is_fenced),
         cmocka_unit_test(a_rescue_saves_exactly_the_lost_writes),
         cmocka_unit_test(a_promotion_and_its_fence_meet_trouble_at_each_request),

@@ -5,6 +5,7 @@
  */
 #include "data/copier/copier_int.h"
 #include "log/objectlog/store_role.h"
+#include "log/objectlog/survey.h"
 
 #define ATTEMPTS 8 /* each copies less than the one before */
 
@@ -158,6 +159,15 @@ copy_log(struct round *r, struct published *p)
         status = round_copy_tail(r);
     if (status == T4_OK)
         status = round_read_archived_end(r);
+    /* We read the lock before the log, so a running leader cannot cause this. */
+    if (status == T4_OK && r->wanted == nullptr &&
+        lock_shows_more(&d->lock, d->end.last_index, d->revision))
+        status = error_set(r->error, T4_E_NOTFOUND,
+                           "the log of %s ends at entry %llu, but its lock shows that it "
+                           "had reached entry %llu",
+                           object_url(r->copier->options.source),
+                           (unsigned long long)d->end.last_index,
+                           (unsigned long long)d->lock.released_index);
     /* The data format may have been raised for something that we have copied (I15). */
     if (status == T4_OK && r->wanted == NULL && (status = read_lock(r, &now)) == T4_OK &&
         now.data_format > d->lock.data_format)

@@ -630,30 +630,81 @@ objectlog_archive_again(struct objectlog *c, uint64_t term,
     return status;
 }
 
-/* Readers prefer the longest archive, even if it is damaged, so the old one must go. */
+/* Finds the end of the archive before that slot, or else the start of the retained log. */
+static t4_status
+find_place_before(struct objectlog *c, uint64_t slot, struct chain_floor *place,
+                  struct error *error)
+{
+    char key[ARCHIVE_KEY_BYTES];
+    struct archive a;
+    struct listing listing = {};
+    struct span f = {};
+    t4_status status;
+
+    *place = c->manifest.archive;
+    if (slot <= place->next_slot)
+        return T4_OK;
+    status = find(c, slot - 1, &listing, &f, error);
+    buffer_free(&listing.spans);
+    if (status != T4_OK)
+        return status;
+    archive_key(key, f.first, f.last);
+    status = objectlog_get(c, key, ARCHIVE_OBJECT_MAX, &c->object, nullptr, TRY, error);
+    if (status == T4_OK && (status = open_archive(c, key, &f, buffer_slice(&c->object),
+                                                  &a, error)) == T4_OK) {
+        *place = a.end;
+        archive_free(&a);
+    }
+    return status;
+}
+
+/* Makes archives from `begin` on, until one has that slot.  *made is the last one. */
+static t4_status
+archive_through(struct objectlog *c, struct chain_floor begin, uint64_t slot,
+                struct span *made, struct error *error)
+{
+    const struct chain_floor end = c->manifest.floor;
+
+    while (begin.next_slot <= slot) {
+        struct archive a;
+        t4_status status =
+            objectlog_archive_again(c, c->manifest.term, &begin, &end, &a, error);
+
+        if (status != T4_OK)
+            return status;
+        *made = (struct span){begin.next_slot, a.end.next_slot - 1};
+        begin = a.end;
+        archive_free(&a);
+    }
+    return T4_OK;
+}
+
+/*
+ * Readers prefer the longest archive, even if it is damaged, so the old one must go.  It may begin
+ * before the reader's place.  That part is history, which we keep if its slots are still there.
+ */
 t4_status
 objectlog_replace_archive(struct objectlog *c, const struct objectlog_tail *t,
                           struct error *error)
 {
-    struct chain_floor begin = {
-        .next_slot = t->next_slot, .last_index = t->last_index, .term = t->term};
-    const struct chain_floor end = c->manifest.floor;
+    struct chain_floor earlier,
+        place = {.next_slot = t->next_slot, .last_index = t->last_index, .term = t->term};
     char key[ARCHIVE_KEY_BYTES];
-    struct archive a;
     struct listing listing = {};
-    struct span old = {};
+    struct span old = {}, made = {};
     t4_status status = find(c, t->next_slot, &listing, &old, error);
     bool has_old = status == T4_OK;
 
+    memcpy(place.hash, t->hash, HASH_BYTES);
+    if (has_old && (status = find_place_before(c, old.first, &earlier, error)) == T4_OK)
+        status = earlier.next_slot < t->next_slot
+                     ? archive_through(c, earlier, t->next_slot, &made, error)
+                     : T4_E_NOTFOUND;
     buffer_free(&listing.spans);
-    memcpy(begin.hash, t->hash, HASH_BYTES);
-    if (status == T4_OK || status == T4_E_CORRUPT)
-        status = objectlog_archive_again(c, c->manifest.term, &begin, &end, &a, error);
-    if (status != T4_OK)
+    if (status == T4_E_NOTFOUND || status == T4_E_CORRUPT)
+        status = archive_through(c, place, t->next_slot, &made, error);
+    if (status != T4_OK || !has_old || (made.first == old.first && made.last == old.last))
         return status;
     archive_key(key, old.first, old.last);
-    if (has_old && (old.first != begin.next_slot || old.last + 1 != a.end.next_slot))
-        status = objectlog_remove(c, (struct t4_slice[]){slice_str(key)}, 1, error);
-    archive_free(&a);
-    return status;
+    return objectlog_remove(c, (struct t4_slice[]){slice_str(key)}, 1, error);
 }

@@ -23,6 +23,7 @@
 #include "format/epoch.h"
 #include "format/jump.h"
 #include "format/site.h"
+#include "format/transit.h"
 #include "log/leadership/recovery.h"
 #include "node/cluster.h"
 #include "recover/reseed/donor_int.h"
@@ -280,8 +281,13 @@ static t4_status
 publish(struct seed *z, enum move_state mark, struct error *error)
 {
     struct lock_object *lock = &z->lock;
+    enum move_state old_mark = objectlog_lock(z->subject->log)->move;
     t4_status status = write_manifest(z, error);
 
+    /* Otherwise servers and later moves would still follow the old move. */
+    if (status == T4_OK && (old_mark == MOVE_BEGUN || old_mark == MOVE_DONE))
+        status = objectlog_remove(z->subject->log,
+                                  (struct t4_slice[]){slice_str(TRANSIT_KEY)}, 1, error);
     if (status == T4_OK) /* after the manifest, which tells the next attempt this epoch */
         status = target_raise_registry(z->subject, z->start, error);
     if (status == T4_OK) /* or a later repair would close the database */

@@ -276,7 +276,9 @@ edit_idle_lock(struct shipment *s, struct t4_slice key, struct buffer *text,
     if (lock_decode(buffer_slice(text), &l) != T4_OK)
         return error_set(error, T4_E_CORRUPT, "the object %.*s of %s is damaged",
                          SLICE_ARGS(key), source_url(m));
-    if (is_main && mark != MOVE_NONE && l.counter != lock_of(m)->counter)
+    /* Release 0.6.0 may have decided the move since an abort looked. */
+    if (is_main &&
+        (mark == MOVE_NONE ? l.move == MOVE_DONE : l.counter != lock_of(m)->counter))
         return error_set(error, T4_E_BUSY, "the lock of %s keeps changing",
                          source_url(m));
     if (l.move == MOVE_NONE ? mark == MOVE_NONE
@@ -315,7 +317,8 @@ mark_and_reserve(struct move *m, struct error *error)
         status = recovery_find_end(m->chain, &m->end, error);
     if (status != T4_OK ||
         (status = shipment_mark(s, s->edit_lock, MOVE_BEGUN, error)) != T4_OK ||
-        (status = check_no_branches(m, error)) != T4_OK)
+        (status = check_no_branches(m, error)) != T4_OK ||
+        (status = check_unattached(m, error)) != T4_OK)
         return status;
     return shipment_reserve(s, error);
 }
@@ -324,9 +327,16 @@ static t4_status
 copy_and_decide(struct move *m, struct error *error)
 {
     struct shipment *s = &m->shipment;
-    bool was_reserved = s->is_reserved;
-    t4_status status = was_reserved ? T4_OK : check_all(m, &was_reserved, error);
+    bool was_reserved;
+    t4_status status;
 
+    /* An abort by release 0.6.0 removes the mark without stopping us, so we start over. */
+    if (lock_of(m)->move == MOVE_NONE) {
+        s->is_reserved = false;
+        memset(s->claim.put_id, 0, PUT_ID_BYTES);
+    }
+    was_reserved = s->is_reserved;
+    status = was_reserved ? T4_OK : check_all(m, &was_reserved, error);
     if (status != T4_OK || (status = shipment_take(s, error)) != T4_OK)
         return status;
     if (s->transit.phase == TRANSIT_MOVED) /* another run was faster */
