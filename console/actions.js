@@ -10,7 +10,7 @@ import { draftOf } from "./drafts.js";
 import { editor } from "./editor.js";
 import { count, labelOf, num, selectionName, userOf } from "./format.js";
 import { DECODE, decodeError, maskable, textOf } from "./objects.js";
-import { accepting, effectList, kubectlTools, LEGEND, PLAN_QUERY, planPreview } from "./plan.js";
+import { accepting, basisOf, effectList, kubectlTools, LEGEND, PLAN_QUERY, planPreview } from "./plan.js";
 import { momentName, originsOf, readKey, resolve } from "./revisions.js";
 import { go, href, keyQuery } from "./router.js";
 import { mayWrite, me, server, where } from "./session.js";
@@ -176,7 +176,11 @@ function bringBack(object) {
       h("b", {}, where()),
       `.${skippedNote(plan)}`,
     ];
-    return planned({ path, body: target, plan, target, verb: "Brought back", text: plan.count ? text : undefined });
+    return {
+      ...planned({ path, body: target, plan, target, verb: "Brought back", text: plan.count ? text : undefined }),
+      // With `to_rev` it would be another request, which leaves out the dependents and reverts living objects.
+      basis: [plan.source_revision, plan.count, plan.items.map(c => c.key)],
+    };
   }
   return consent({ heading: `Bring back ${labelOf(object)}?`, action: "Bring back", preview });
 }
@@ -271,6 +275,7 @@ export function changeKey({ key, value, seen, check, done }) {
       ],
       warning: [warning, check?.(now)].filter(Boolean).join(" "),
       action: deletes ? "Delete key" : warning ? "Overwrite with mine" : check?.(now) ? "Save anyway" : "Save value",
+      basis: await basisOf(others),
       write: () => write(now),
     };
   }

@@ -8,7 +8,9 @@ const CHANGED = "Nothing was written, because the data changed after the preview
 
 // preview(refresh) makes a dry run, and returns:
 // - `body`: what would happen.
-// - write(): sends the request, with the revision of that dry run as its condition. Missing if there is nothing to do.
+// - write(form): sends the request, with the revision of that dry run as its condition. Missing if there is nothing to do.
+// - `basis`, if that condition does not cover everything: JSON for what the write would destroy. The confirmation then
+//   repeats the dry run, and writes only if this is still the same.
 // - `warning`, if the user has to stop and read, and optionally another `action` for the button.
 // controls(refresh) returns the inputs that preview() depends on. If the first preview fails, so does this function.
 export async function consent({ controls, preview, ...dialog }) {
@@ -26,8 +28,7 @@ export async function consent({ controls, preview, ...dialog }) {
     refocus();
   }
 
-  async function refresh(reason) {
-    const request = preview(refresh);
+  async function refresh(reason, request = preview(refresh)) {
     [shown, latest] = [null, request];
     const result = await request.catch(e => ({ body: errorBox(e, () => refresh()) }));
     if (latest !== request) return;
@@ -35,16 +36,26 @@ export async function consent({ controls, preview, ...dialog }) {
     draw(result.body, reason === CHANGED && reason);
   }
 
-  async function submit() {
+  async function askAgain(request) {
+    await refresh(CHANGED, request);
+    notice.focus(); // a second Enter must not confirm what nobody has read
+    return false;
+  }
+
+  async function submit(values) {
+    const confirmed = shown;
     // Enter in a control submits the form too, and must only lead to the new preview.
-    if (!shown?.write) return false;
+    if (!confirmed?.write) return false;
+    if (confirmed.basis) {
+      const now = await preview(refresh);
+      if (shown !== confirmed || !form.parentNode.open) return false; // the user has changed their mind
+      if (JSON.stringify(now.basis) !== JSON.stringify(confirmed.basis)) return askAgain(Promise.resolve(now));
+    }
     try {
-      await shown.write();
+      await confirmed.write(values);
     } catch (e) {
       if (e.status !== 412 || !body.isConnected) throw e;
-      await refresh(CHANGED);
-      notice.focus(); // a second Enter must not confirm what nobody has read
-      return false;
+      return askAgain();
     }
   }
 
@@ -54,6 +65,15 @@ export async function consent({ controls, preview, ...dialog }) {
   // A held key or the second half of a double click was not meant for this preview.
   ok.addEventListener("keydown", e => e.repeat && e.key === "Enter" && e.preventDefault());
   ok.addEventListener("click", e => e.detail > 1 && e.preventDefault());
+  // Nor was a click that began on another one: pressing the button takes the focus from a control, which may refresh it.
+  let pressed; // a screen reader may click without a pointer
+  ok.addEventListener("pointerdown", () => {
+    pressed = shown;
+  });
+  ok.addEventListener("click", e => {
+    if (e.detail > 0 && pressed !== undefined && pressed !== shown) e.preventDefault();
+    pressed = undefined;
+  });
   draw(shown.body);
   // Enter confirms an everyday write at once. Otherwise reading starts at the top.
   const isRoutine = shown.write && !shown.warning && !dialog.danger && !$("input", form);

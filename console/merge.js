@@ -39,8 +39,8 @@ function choicesFor({ name, created }) {
   return reviews.get(id);
 }
 
-// A value that is cut or hidden may change unseen, so there any write to the branch counts.
-const versionOf = (c, plan) => JSON.stringify([c, (c.truncated || c.masked) && plan.source_revision]);
+// A conflict has the key's revision on each side, so this also changes with a value that is cut or hidden.
+const versionOf = c => JSON.stringify(c);
 // Writes to other keys of the target do not change what a merge would do.
 const contentOf = plan => JSON.stringify({ ...plan, target_revision: null });
 
@@ -52,11 +52,10 @@ function review(plan, branch, { merge, reread, print, sides: chosen }) {
   ];
   const conflicts = plan.items.filter(c => c.conflict);
   function decide(c, side) {
-    chosen.set(versionOf(c, plan), side);
+    chosen.set(versionOf(c), side);
     showProgress();
   }
-  const decisionFor = c =>
-    choice("Keep the value from", sides, chosen.get(versionOf(c, plan)), side => decide(c, side));
+  const decisionFor = c => choice("Keep the value from", sides, chosen.get(versionOf(c)), side => decide(c, side));
   const decisions = new Map(conflicts.map(c => [c.key, decisionFor(c)]));
   const keysFor = side =>
     [...decisions].filter(([, el]) => el.querySelector(":checked")?.value === side).map(([key]) => key);
@@ -87,7 +86,7 @@ function review(plan, branch, { merge, reread, print, sides: chosen }) {
   function decideAll(side) {
     strategy = side;
     for (const el of decisions.values()) setChoice(el, side);
-    for (const c of conflicts) chosen.set(versionOf(c, plan), side);
+    for (const c of conflicts) chosen.set(versionOf(c), side);
     showProgress();
   }
 

@@ -10,9 +10,9 @@ import { fill, h } from "./dom.js";
 import { draftOf } from "./drafts.js";
 import { editor } from "./editor.js";
 import { count, num, timeTag } from "./format.js";
-import { effectList, LEGEND } from "./plan.js";
+import { basisOf, effectList, LEGEND } from "./plan.js";
 import { href, navigate } from "./router.js";
-import { where } from "./session.js";
+import { server, where } from "./session.js";
 import { button, errorBox, field, link, live, load, select, table, toast, toolbar } from "./ui.js";
 
 const LUA_COLORS =
@@ -24,6 +24,12 @@ export const readModule = (name, query, signal) =>
   get(modulePath(name), query, signal).catch(e => (e.status === 404 ? null : Promise.reject(e)));
 const sendModule = (source, options) => request("PUT", modulePath(nameIn(source)), { body: { source }, ...options });
 const checkModule = source => sendModule(source, { query: { dry_run: true } });
+
+// A module that is removed and loaded again starts at version 1, so the number alone does not identify a version.
+const stampOf = module => module?.version && `${module.version} ${module.time}`;
+// Older data formats refuse a source to try, and conditions on a call or on a module's version.
+const hasFormat7 = () => server.data_format >= 7;
+const conditions = members => (hasFormat7() ? members : {});
 
 export const warningList = (warnings = []) =>
   warnings.map(text => h("p", {}, h("b.bad", {}, "Warning: "), plain(text)));
@@ -128,9 +134,11 @@ function callForm(module, code) {
     }
     if (!names.value) return h("p", {}, "This module has no global function to run.");
     remember();
-    const source = code.text() === module.source ? undefined : code.text();
+    const source = hasFormat7() || code.text() !== module.source ? code.text() : undefined;
     const body = { args: parseArguments(args.lastChild.value), source };
     const run = await post(path(code.name), body, { dry_run: true });
+    if (source === undefined && (await readModule(module.name))?.source !== module.source)
+      return h("p.bad", {}, "Somebody has saved another version. Below data format 7, only that one can be tried.");
     return [outcomeOf(run, code), wouldWrite(run)];
   }
 
@@ -141,7 +149,7 @@ function callForm(module, code) {
     const [to, name] = [path(module.name), `${module.name}.${names.value}`];
     const body = { args: parseArguments(args.lastChild.value) };
     async function write({ revision, version, effects }) {
-      const done = await post(to, { ...body, if_rev: revision, if_version: version });
+      const done = await post(to, { ...body, ...conditions({ if_rev: revision, if_version: version }) });
       const change = { from: previous(done.revision), to: done.revision };
       fill(
         outcome,
@@ -157,13 +165,19 @@ function callForm(module, code) {
     }
     async function preview() {
       const run = await post(to, body, { dry_run: true });
+      const now = await readModule(module.name);
+      const warnings = [
+        meanwhile(now, stampOf(module), module.name),
+        code.text() !== module.source && "The call does not use your unsaved changes.",
+      ];
       return {
         body: [
           h("p", {}, "In ", h("b", {}, where()), `, this is what a trial of the saved version gave:`),
           outcomeOf(run, {}),
           wouldWrite(run),
         ],
-        warning: code.text() !== module.source && "The call does not use your unsaved changes.",
+        warning: warnings.filter(Boolean).join(" "),
+        basis: [run.version, stampOf(now), Boolean(run.failure), await basisOf(run.effects ?? [])],
         write: !run.failure && (() => write(run)),
       };
     }
@@ -225,7 +239,7 @@ function errorList(module, code, signal) {
 
 // Each of these previews reads the current version, and writes only if that still is the current one.
 const meanwhile = (now, seen, name) =>
-  now?.version !== seen &&
+  stampOf(now) !== seen &&
   (now ? `The server has another version of ${name} than the one that you began with.` : `${name} has been removed.`);
 const sourceChange = (now, source) => [h("p.minor", {}, now && LEGEND), diff(now?.source, source)];
 
@@ -238,11 +252,12 @@ async function saveModule(source, base, done) {
   }
   async function preview() {
     const [{ warnings }, now] = [await checkModule(source), await readModule(name)];
-    const warning = meanwhile(now, name === base.name ? base.version : undefined, name);
+    const warning = meanwhile(now, name === base.name ? base.stamp : undefined, name);
     return {
       body: [warningList(warnings), sourceChange(now, source)],
       warning,
       action: warning && now ? "Overwrite with mine" : undefined,
+      basis: [stampOf(now)],
       write: () => write(now),
     };
   }
@@ -250,16 +265,24 @@ async function saveModule(source, base, done) {
   return consent({ heading: `Save ${name}?`, text, action: "Save module", preview });
 }
 
-function versionList({ name, version: seen }, versions, open) {
+function versionList(module, versions, open) {
+  const [name, seen] = [module.name, stampOf(module)];
+  const ifCurrent = now => conditions({ if_version: now.version });
+
   function activate(version) {
     async function write(now) {
-      const { warnings } = await post(`${modulePath(name)}:rollback`, { version, if_version: now.version });
+      const { warnings } = await post(`${modulePath(name)}:rollback`, { version, ...ifCurrent(now) });
       toast(`Version ${version} of ${name} is now current.`);
       open(name, warnings);
     }
     async function preview() {
       const [now, old] = await Promise.all([get(modulePath(name)), get(modulePath(name), { version })]);
-      return { body: sourceChange(now, old.source), warning: meanwhile(now, seen, name), write: () => write(now) };
+      return {
+        body: sourceChange(now, old.source),
+        warning: meanwhile(now, seen, name),
+        basis: [stampOf(now), stampOf(old)],
+        write: () => write(now),
+      };
     }
     const text = `It goes live in ${where()} at once.`;
     return consent({ heading: `Go to version ${version} of ${name}?`, text, action: "Use this version", preview });
@@ -267,7 +290,7 @@ function versionList({ name, version: seen }, versions, open) {
 
   function remove() {
     async function write(now) {
-      await request("DELETE", modulePath(name), { query: { if_version: now.version } });
+      await request("DELETE", modulePath(name), { query: ifCurrent(now) });
       toast(`Removed ${name}.`);
       open();
     }
@@ -277,6 +300,7 @@ function versionList({ name, version: seen }, versions, open) {
       return {
         body: [h("p", {}, text), diff(now.source)],
         warning: meanwhile(now, seen, name),
+        basis: [stampOf(now)],
         write: () => write(now),
       };
     }
@@ -298,7 +322,7 @@ function versionList({ name, version: seen }, versions, open) {
 // Returns the two columns. A module that is new or was removed has no version. open(name, warnings) shows it anew.
 export function moduleView(module, versions, open, signal) {
   const draft = moduleDraft(module.name);
-  const start = draft.get() ?? module; // with the version that the edit started from
+  const start = draft.get() ?? { source: module.source, stamp: stampOf(module) }; // with the version that the edit started from
   const state = h("span.minor");
   const outcome = h("div.effects", { role: "status" });
   const saveButton = button("Save", () => report(save), "primary");
@@ -311,7 +335,7 @@ export function moduleView(module, versions, open, signal) {
 
   function onchange() {
     const isChanged = code.text() !== module.source;
-    if (isChanged) draft.keep({ source: code.text(), version: start.version }, code.area);
+    if (isChanged) draft.keep({ source: code.text(), stamp: start.stamp }, code.area);
     else draft.drop();
     fill(state, isChanged && ["Unsaved changes. ", button("Discard changes", discard, "link")]);
   }
@@ -333,7 +357,7 @@ export function moduleView(module, versions, open, signal) {
   }
 
   const save = () =>
-    saveModule(code.text(), { name: module.name, version: start.version }, saved => {
+    saveModule(code.text(), { name: module.name, stamp: start.stamp }, saved => {
       draft.drop();
       if (code.area.isConnected) open(saved.name, saved.warnings);
     });

@@ -4,6 +4,7 @@
 import { copy, createBranch } from "./actions.js";
 import { get, optional, request } from "./api.js";
 import { plain } from "./bytes.js";
+import { consent } from "./consent.js";
 import { $, fill, h, s } from "./dom.js";
 import { count, timeTag } from "./format.js";
 import { mergeView } from "./merge.js";
@@ -159,33 +160,40 @@ function branchView(b, port, hasChildren, reload, signal) {
       ({ items }) => startAdvice(b, port, items),
       2,
     );
-  async function remove() {
-    const plan = await optional(get(`${path}/diff`, { limit: 1, preview: 0 }));
-    const unmerged = plan
-      ? `its unmerged changes to ${count(plan.count + plan.skipped + plan.conflicts, "key")}`
-      : "its unmerged changes";
-    ask({
-      heading: `Delete the branch ${b.name}?`,
-      text: [
-        `This deletes ${unmerged}`,
+  async function write({ keep_branches, force }) {
+    await request("DELETE", path, { query: { keep_branches: Boolean(keep_branches), force: Boolean(force) } });
+    toast(`Deleted ${b.name}.`);
+    await reload();
+    set({ b: null }, true);
+  }
+  async function preview() {
+    const [now, plan] = await Promise.all([get(path), optional(get(`${path}/diff`, { limit: 1, preview: 0 }))]);
+    const keys = plan && count(plan.count + plan.skipped + plan.conflicts, "key");
+    return {
+      body: h(
+        "p",
+        {},
+        `This deletes its unmerged changes${keys ? ` to ${keys}` : ""}`,
         server.store && [" from ", code(server.store)],
         `. There is no Undo. ${b.from} does not change.`,
-      ],
-      fields: [
+      ),
+      warning: now.created !== b.created && "Somebody has replaced this branch with another of the same name.",
+      basis: [now.created, plan?.source_revision, keys],
+      write,
+    };
+  }
+  const remove = () =>
+    consent({
+      heading: `Delete the branch ${b.name}?`,
+      controls: () => [
         hasChildren && checkbox("Keep its own branches, which go on working", "keep_branches", { required: true }),
         b.state === "in use" && checkbox(`Its server at ${plain(b.server ?? "")} was killed`, "force"),
       ],
       action: "Delete branch",
       danger: true,
       advice: { conflict: "Stop its server first, or delete its branches." },
-      async submit({ keep_branches, force }) {
-        await request("DELETE", path, { query: { keep_branches: Boolean(keep_branches), force: Boolean(force) } });
-        toast(`Deleted ${b.name}.`);
-        await reload();
-        set({ b: null }, true);
-      },
+      preview,
     });
-  }
   return [
     title(
       "h2",

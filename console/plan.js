@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // What a merge, a restore or a script would write: counts by kind, warnings, and each key.
 
+import { post } from "./api.js";
 import { escaped, plain } from "./bytes.js";
 import { diff, SIGN } from "./diff.js";
 import { download, fill, h } from "./dom.js";
@@ -44,10 +45,11 @@ export const LEGEND = "Lines with − are stored now, and lines with + replace t
 export function effectList(effects) {
   function item({ key, op, value }) {
     function show(now) {
-      if (!now?.object) return diff(now?.value, value);
+      // The server tells only of a stored key whether it is an object, which may have secrets.
+      if (now && !now.object) return diff(now.value, value);
       const el = h("div");
-      const reveal = () => fill(el, diff(now.value, value));
-      return fill(el, button("Show the stored bytes, with any secrets", reveal, "link"));
+      const reveal = () => fill(el, diff(now?.value, value));
+      return fill(el, button(`Show the ${now ? "stored bytes" : "new value"}, with any secrets`, reveal, "link"));
     }
     const c = { key, sign: op === "delete" ? SIGN.deleted : "→", isOpen: effects.length <= 3 };
     return changeItem(c, () => readKey(key), show);
@@ -57,6 +59,30 @@ export function effectList(effects) {
     effects.slice(0, limit).map(item),
     effects.length > limit && h("p.minor", {}, `The list leaves out ${count(effects.length - limit, "key")}.`),
   ];
+}
+
+const TXN_OPS = 128; // the default of --max-txn-ops
+
+async function modRevisions(keys) {
+  const half = keys.length >> 1;
+  const inHalves = async () => [
+    ...(await modRevisions(keys.slice(0, half))),
+    ...(await modRevisions(keys.slice(half))),
+  ];
+  if (!keys.length) return [];
+  if (keys.length > TXN_OPS) return inHalves();
+  // biome-ignore lint/suspicious/noThenProperty: the API's name
+  return post("/txn", { then: keys.map(key => ({ get: { key, keys_only: true } })) }).then(
+    ({ results }) => results.map(r => r.get.items[0]?.mod_revision),
+    e => (half && [400, 413].includes(e.status) ? inHalves() : Promise.reject(e)),
+  );
+}
+
+// The `basis` of consent() for these writes. A new key replaces nothing, and its name may have the time in it, so
+// only the number of new keys matters.
+export async function basisOf(effects) {
+  const revisions = await modRevisions(effects.map(e => e.key));
+  return effects.map(({ op, key }, i) => (revisions[i] ? `${op} ${revisions[i]} ${key}` : op)).sort();
 }
 
 function kindItem({ kind, prefix, created, updated, deleted }) {

@@ -15,6 +15,7 @@ from consoletest import TAP, expect
 from resttest import Rest, key_path
 from screens import AUDIT, AXE, DESKTOP, PHONE, SHOTS, another_tab
 from shop import checked, put, put_all
+from storetest import until
 
 CHANGED = "the data changed after the preview"
 TIME_TO_OPEN = """async ([tab, selector]) => {
@@ -46,12 +47,25 @@ function broken(args)
   return args.missing.field
 end
 """
+JOBS = """#!t4 lua name=jobs
+function which() return "mine" end
+function touch() kv.put("/watched/k", "called") end
+function sweep()
+  for _, row in ipairs(kv.prefix("/due/")) do
+    if tonumber(row.value) <= now_ms() then kv.delete(row.key) end
+  end
+end
+trigger {name = "copy", after = "put", prefix = "/watched/", call = function(ev)
+  kv.put("/copy", ev.new.value)
+  kv.put("/log/" .. math.random(1e9), "hunter2")
+end}
+"""
 
 
-def on_new_server(part):
+def on_new_server(part, flags=()):
     @functools.wraps(part)
     def run(ui, _shop):
-        with t4test.T4().start() as server, another_tab(ui, server) as tab:
+        with t4test.T4(list(flags)).start() as server, another_tab(ui, server) as tab:
             part(tab, Rest(server))
     return run
 
@@ -385,6 +399,153 @@ def scripting(ui, api):
         assert api.get("/scripts/shop")["source"] == SHOP + "-- mine"
 
 
+def second_look(ui, api):
+    """What the server's conditions do not cover."""
+    def confirm():
+        ui.find("dialog .primary").press("Enter")
+
+    def call(function):
+        ui.page.get_by_label("Function").select_option(function)
+        ui.click("Call for real")
+
+    has_conditions = api.get("/status")["data_format"] >= 7
+    checked(api.put("/scripts/jobs", JOBS.encode()))
+    put(api, "/watched/k", "old")
+    for how in ("save", "call"):
+        with ui.test("a %s notices a change to a key that its trigger writes, and hides a new key's value" % how):
+            if how == "save":
+                ui.open("keys", key="/watched/k", tab="edit")
+                ui.fill("Value", "saved")
+                ui.click("Save")
+            else:
+                ui.open("scripts", s="jobs")
+                call("touch")
+            ui.shows("Show the new value", "dialog")
+            assert "hunter2" not in ui.find("dialog").inner_html()
+            put(api, "/copy", "unseen")
+            confirm()
+            ui.shows("unseen", "dialog .minus")
+            assert stored(api, "/copy") == b"unseen"
+            ui.click("Show the new value, with any secrets")
+            ui.shows("hunter2", "dialog .plus")
+            confirm()  # although the new key has another name in each run
+            ui.lacks("dialog")
+            assert stored(api, "/copy") == stored(api, "/watched/k") != b"unseen"
+    with ui.test("a call does not delete a key that has become due since its preview"):
+        put(api, "/due/a", "0")
+        for wait_ms in (1500, 6000, 60000):  # until the preview is in time
+            ui.open("scripts", s="jobs")
+            put(api, "/due/b", str(api.get("/status")["time"] + wait_ms))
+            call("sweep")
+            ui.shows("It would delete", "dialog")
+            if "delete 1 key" in ui.find("dialog").inner_text():
+                break
+            ui.click("Cancel")
+        assert until(lambda: len(api.post("/scripts/jobs/functions/sweep:call", {}, dry_run="true")["effects"]) == 2)
+        confirm()
+        ui.shows("It would delete 2 keys", "dialog")
+        assert len(api.items("/keys", prefix="/due/")) == 2
+        confirm()
+        ui.lacks("dialog")
+        assert api.items("/keys", prefix="/due/") == []
+    with ui.test("a removal notices another module with the same name and version"):
+        ui.click("Remove module")
+        ui.shows("mine", "dialog .minus")
+        checked(api.delete("/scripts/jobs"))
+        checked(api.put("/scripts/jobs", JOBS.replace("mine", "theirs").encode()))
+        confirm()
+        ui.shows("theirs", "dialog .minus")
+        ui.click("Cancel")
+    with ui.test("a trial never passes off another user's version as the editor's text, and a call warns of it"):
+        ui.open("scripts", s="jobs")
+        ui.page.get_by_label("Function").select_option("which")
+        ui.find(".editor textarea").focus()  # while it stays there, the page keeps its text
+        checked(api.put("/scripts/jobs", JOBS.replace("mine", "newer").encode()))
+        ui.page.get_by_role("button", name="Run without writing").dispatch_event("click")
+        ui.shows('It returned "theirs"' if has_conditions else "Somebody has saved another version", ".effects")
+        ui.page.get_by_role("button", name="Call for real").dispatch_event("click")
+        ui.shows("another version of jobs", "dialog .warning")
+        ui.click("Cancel")
+    with ui.test("going back to a version and removing the module work"):
+        ui.open("scripts", s="jobs")
+        ui.click("Make current")
+        confirm()
+        ui.shows("Version 1 of jobs is now current", "#toast")
+        ui.shows("theirs", ".editor")
+        ui.click("Remove module")
+        confirm()
+        ui.shows("Removed jobs", "#toast")
+
+
+def second_look_in_format_6(ui, api):
+    second_look(ui, api)
+
+
+def moving_targets(ui, _shop):
+    def write(value):
+        return put(api, key, json.dumps({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": {"v": value}}))
+
+    def side():
+        return ui.find(".change").get_by_role("radio", name="draft", exact=True)
+
+    key = "/registry/configmaps/default/c"
+    with t4test.T4().start() as server, another_tab(ui, server) as ui:
+        api = Rest(server)
+        put(api, "/registry/namespaces/default", '{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}}')
+        with ui.test("Bring back notices that the object was created and deleted again"):
+            first = write("first")
+            checked(api.delete(key_path(key)))
+            ui.open("overview")
+            ui.click("Bring back ConfigMap default/c")
+            ui.shows("first", "dialog")
+            write("second")
+            checked(api.delete(key_path(key)))
+            ui.click("Bring back")
+            ui.shows("second", "dialog .plus")
+            assert stored(api, key) is None
+            ui.find("dialog .primary").press("Enter")
+            ui.shows("Brought back", "#toast")
+            ui.click("Close")
+        with ui.test("a click that leaves a filter does not confirm the preview that this brings up"):
+            last = write("third")
+            ui.open("changes", **{"from": first})
+            ui.click("Undo changes")
+            ui.shows("third", "dialog")
+            ui.fill("Only objects with these labels", "!absent")
+            ui.find("dialog .primary").hover()
+            old = ui.find("dialog .consent > p").first.element_handle()
+            ui.page.mouse.down()
+            old.wait_for_element_state("hidden")
+            ui.page.mouse.up()
+            expect(ui.find("dialog .primary")).to_be_enabled()
+            assert api.get("/status")["revision"] == last
+            ui.click("Cancel")
+        put(api, "large", "base")
+        checked(api.post("/branches", {"name": "draft"}))
+        draft = Rest(server, database="draft")
+        with ui.test("a choice for a large value outlasts a write to another key, but not one to its unseen end"):
+            put(api, "large", "main")
+            put(draft, "large", "x" * 20000)
+            ui.open("branches", b="draft")
+            side().click()
+            put(draft, "other", "")
+            ui.click("Reload")
+            ui.shows("other", ".change")
+            expect(side()).to_be_checked()
+            put(draft, "large", "x" * 19999 + "y")
+            ui.click("Reload")
+            ui.shows("1 conflict to decide")
+        with ui.test("a branch is not deleted if somebody has written to it since the preview"):
+            ui.click("Delete")
+            ui.shows("changes to 2 keys", "dialog")
+            put(draft, "other", "more work")
+            ui.click("Delete branch")
+            ui.shows(CHANGED, "dialog")
+            assert api.get("/branches/draft").status == 200
+            ui.find("dialog .primary").press("Enter")
+            ui.shows("Deleted draft", "#toast")
+
+
 @on_new_server
 def searching(ui, api):
     past = put_all(api, {"/versions/1.21": "then", "/ttl/30d": ""})
@@ -448,4 +609,5 @@ def searching(ui, api):
         expect(ui.find(".marks title").last).to_have_text(re.compile("Big Deploy"))
 
 
-PARTS = [consent, comparison, editor, present, scripting, searching]
+PARTS = [consent, comparison, editor, present, scripting, searching, on_new_server(second_look),
+         on_new_server(second_look_in_format_6, ["--data-format=6"]), moving_targets]

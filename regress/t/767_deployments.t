@@ -119,6 +119,13 @@ def older_format(server):
     c.load("a", "")
     TAP.equal(len(c.ask("Loads").loads), 0, "format 6 gets no record of a load")
     fails(TAP, failure(c.load, "b", "", prune=True), "FAILED_PRECONDITION", "data format 7", "and refuses to prune")
+    rest = Rest(server)
+    c.load("shop", SHOP, "keys=/shop/")
+    replies = [call(rest, "add", body={"if_rev": 1}), call(rest, "add", body={"if_version": 1}),
+               call(rest, "add", body={"if_version": 1}, wait_ms=1), rest.delete("/scripts/shop", if_version=1),
+               rest.post("/scripts/shop:rollback", {"version": 1, "if_version": 1})]
+    TAP.equal(([(r.status, "data format 7" in str(r.body)) for r in replies], c.values(b"/shop/")), ([(409, True)] * 5, {}),
+              "and conditions, which an older leader would ignore")
 
 
 def saved_files(server):

@@ -20,20 +20,22 @@ enum etcd_error
 service_check_script(const struct service *s, const struct service_request *r)
 {
     const struct script_request *q = &r->node.script;
+    /* A leader of the last release would ignore all but the last of these. */
+    const char *novelty = q->prune                        ? "pruning"
+                          : q->source.len > 0             ? "trying a source"
+                          : q->if_revision != 0           ? "a condition on the revision"
+                          : q->if_version != 0            ? "a condition on the version"
+                          : q->op == SCRIPT_ROLLBACK_LOAD ? "rolling back a load"
+                                                          : nullptr;
 
     if (q->source.len > 0 && !r->node.dry_run)
         return failure_set(r->node.failure, CODE_INVALID_ARGUMENT,
                            "t4: only a dry run can call a source that is not loaded");
-    /* A leader of the last release would ignore the first two. */
-    if ((q->source.len > 0 || q->prune || q->op == SCRIPT_ROLLBACK_LOAD) &&
-        node_data_format(s->node) < DATA_FORMAT_LOADS)
+    if (novelty != nullptr && node_data_format(s->node) < DATA_FORMAT_LOADS)
         return failure_set(r->node.failure, CODE_FAILED_PRECONDITION,
                            "t4: %s needs data format %u" HINT_MARK
                            "upgrade all members, and remove --data-format",
-                           q->prune            ? "pruning"
-                           : q->source.len > 0 ? "trying a source"
-                                               : "rolling back a load",
-                           DATA_FORMAT_LOADS);
+                           novelty, DATA_FORMAT_LOADS);
     if (r->node.script.idempotency_key.len > IDEMPOTENCY_KEY_MAX)
         return failure_set(r->node.failure, CODE_INVALID_ARGUMENT,
                            "t4: an idempotency key has at most %u bytes",

@@ -72,6 +72,8 @@ static const struct rest_field planned_fields[] = {
     OPTIONAL("source", BYTES, "The value to be written. Missing for a deletion."),
     OPTIONAL("target", BYTES, "The present value, if the key exists."),
     OPTIONAL("base", BYTES, "In a conflict of a merge: the value in the base."),
+    OPTIONAL("source_mod_revision", INT64, "In a conflict: the key's `mod_revision` in the source, if it exists there."),
+    OPTIONAL("target_mod_revision", INT64, "And in the target."),
     OPTIONAL("truncated", BOOL, "`preview` cut a value short, or the response had no room to decode it."),
     INCLUDE(rest_decoded_fields), INCLUDE(rest_diff_fields),
     OPTIONAL("source_fields", OBJECT, "With `decode`, in a conflict: from the base to the source.", REST_CHANGED_FIELDS),
@@ -365,6 +367,10 @@ add_planned(struct rest_call *c, const t4_report *r, const t4_difference *d,
 
     report_name_change(&item, d);
     jw_bool(item.out, "conflict", conflict);
+    if (conflict && d->after != nullptr && d->after->mod_revision > 0)
+        jw_i64(item.out, "source_mod_revision", d->after->mod_revision);
+    if (conflict && d->before != nullptr && d->before->mod_revision > 0)
+        jw_i64(item.out, "target_mod_revision", d->before->mod_revision);
     /* A plan has no next page, and the caller needs all keys to decide about them. */
     item.is_truncated = rest_view_is_full(&c->view);
     if (!item.is_truncated) {

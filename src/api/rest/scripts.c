@@ -494,7 +494,7 @@ explain_triggers(struct rest_call *c)
 /* clang-format off */
 static const struct rest_field name_fields[] = {REQUIRED("module", TEXT, "The module.", .min = 1), {0}};
 
-#define IF_VERSION OPTIONAL("if_version", INT, "Fail with 412 unless this is the module's current version.", .min = 1)
+#define IF_VERSION OPTIONAL("if_version", INT, "Fail with 412 unless this is the module's current version. Needs data format 7.", .min = 1)
 
 #define WARNINGS OPTIONAL("warnings", TEXT, "After a load or rollback: likely mistakes, and triggers that are still off.", .list = true), \
     OPTIONAL("load", INT, "After a load that changed something, or its rollback: the load's number.")
@@ -596,7 +596,7 @@ const struct rest_route rest_script_routes[] = {
               OPTIONAL("strings", BYTES, "Further arguments.", .list = true),
               OPTIONAL("source", BYTES, "With `dry_run`: run as if this module had been loaded.", .min = 1),
               OPTIONAL("if_rev", INT64, "Fail with 412 if a key that it reads or writes changed after this revision, "
-                       "such as that of a dry run. Needs the role t4:deploy.", .min = 1),
+                       "such as that of a dry run. Needs the role t4:deploy, and data format 7.", .min = 1),
               IF_VERSION),
           .response = FIELDS(
               OPTIONAL("result", ANY, "What the function returned.", .is_encoded = true),
