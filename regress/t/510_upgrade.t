@@ -310,9 +310,16 @@ def loads():
         at = "--endpoints=" + server.start().address
         exported = must(end(begin("export", "--prefix=a/", "--format=yaml", "-", at)))
         TAP.equal(re.findall("own|stored|logged", exported), ["own"], "loads7: an export still leaves out the keys of triggers")
-        TAP.equal(re.findall("stored|logged", must(end(begin("role", "get", "r", at)))), ["logged", "stored"], "loads7: the role has both grants")
         must(end(begin("script", "rollback", "--load=2", at)))
         TAP.ok("a/stored" in must(end(begin("script", "show", "m", at))), "loads7: the last load can be rolled back")
+
+
+def grants():
+    with t4test.T4() as server:
+        expected = unpack(os.path.join(HERE, "..", "upgrade", "grants7.tar.xz"), server)
+        server.options.append("--object-store=file://%s/store" % server.directory)
+        role = must(end(begin("role", "get", "r", "--endpoints=" + server.start().address)))
+        TAP.equal(re.findall(r"k/\w+", role), expected["keys"], "grants7: the role has both grants, and neither revoked permission")
 
 
 def quotas():
@@ -592,6 +599,7 @@ def main():
     revoked_before()
     deployed_before()
     loads()
+    grants()
     receipts()
     announced_member()
     forwarded_writes()

@@ -27,7 +27,8 @@
   make.py T4 accounts   makes accounts7.tar.xz: a re-seeded store with a signing key, and a branch with inherited users
   make.py T4 merged     makes merged7.tar.xz: a store with an undone merge, and one that wrote no revision
   make.py T4 probes     makes probes7.tar.xz: a store with history that is set aside, and an answered request for uploads
-  make.py T4 loads      makes loads7.tar.xz: a store with two loads, two grants, and keys that a trigger wrote
+  make.py T4 loads      makes loads7.tar.xz: a store with two loads, and keys that a trigger wrote
+  make.py T4 grants     makes grants7.tar.xz: a store with single grants and revocations, in a checkpoint and in the log
   make.py T4 fleet      makes fleet4.tar.xz: a crashed fleet with an awake, a sleeping and a dropped database, and a branch
 
 Run it once for each data directory format, with a t4 that writes that format, and keep the
@@ -522,11 +523,24 @@ def make_loads(name):
             scripts.load("m", 'trigger{name = "t", after = "put", prefix = "a/own", call = function() kv.put("a/%s", "") end}' % copy)
             scripts.put(b"a/own", b"1")
             if copy == "stored":
-                must(ask(server, "role", "add", "r"))
                 checkpoint(server)
-            must(ask(server, "role", "grant-permission", "r", "read", copy))
         server.kill()
         pack(name, {"store": store.path}, {})
+
+
+def make_grants(name):
+    """Only a role with at least 8 permissions gets a record for each change."""
+    with DirStore() as store, t4test.T4([NAME, "--object-store=" + store.plain_url, "--checkpoint-interval=1h"]) as server:
+        must(ask(start(server), "role", "add", "r"))
+        for number in range(8):
+            must(ask(server, "role", "grant-permission", "r", "read", "k/%d" % number))
+        for number, copy in enumerate(["stored", "logged"]):
+            must(ask(server, "role", "grant-permission", "r", "read", "k/" + copy))
+            must(ask(server, "role", "revoke-permission", "r", "k/%d" % number))
+            if copy == "stored":
+                server.client.call("Branch/Checkpoint", api.BranchRequest())
+        server.kill()
+        pack(name, {"store": store.path}, {"keys": ["k/%s" % key for key in (*range(2, 8), "logged", "stored")]})
 
 
 def main():
@@ -537,7 +551,7 @@ def main():
               "sorted4": make_bucket, "fleet4": make_fleet, "voters5": make_voters, "outside6": make_outside,
               "stopped6": make_stopped, "halted6": make_halted, "large7": make_large, "unrecorded3": make_unrecorded,
               "forwarded7": make_forwarded, "accounts7": make_accounts, "merged7": make_merged, "probes7": make_probes,
-              "loads7": make_loads, "bare7": make_bare,
+              "loads7": make_loads, "bare7": make_bare, "grants7": make_grants,
               "packs3": lambda name: make(name, fill=write_medium_values),
               "journal4": lambda name: make(name, fill=write_journal, options=["--plugin-option=lmdb.journal_above=0"])}
     for name, maker in makers.items():
