@@ -11,6 +11,7 @@ import glob
 import os
 import random
 import shutil
+import struct
 import subprocess
 import sys
 import time
@@ -107,9 +108,12 @@ def t4(*words, environment=()):
 
 def put_secrets(client, numbers):
     """One segment for each number. Its 80 values are random, except for a header like Kubernetes'."""
+    calls = []
     for number in numbers:
         puts = [api.PutRequest(key=b"%03d/%02d" % (number, i), value=secret(number, i)) for i in range(80)]
-        client.call("KV/Txn", api.TxnRequest(success=[api.RequestOp(request_put=put) for put in puts]))
+        calls.append(client.begin("KV/Txn", api.TxnRequest(success=[api.RequestOp(request_put=put) for put in puts]), 60))
+    for call in calls:
+        call.result()
 
 
 def secret(number, i):
@@ -123,6 +127,12 @@ def stored(folder):
 
 def body(path):
     return path.read_bytes()[:-32]  # without the trailer of a directory store
+
+
+def in_flight(path):
+    """Returns how many earlier entries were still being uploaded when this segment was made."""
+    first, _, committed = struct.unpack_from("<QQQ", body(path), 72)
+    return first - 1 - committed
 
 
 def comes_back(path):
@@ -155,6 +165,9 @@ def archives():
         TAP.ok(len(names) > 8 and not segment.exists(), "archived segments are deleted as usual", names)
         TAP.ok(comes_back(archive), "the leader rebuilds a damaged archive from its log")
         TAP.ok(archive.samefile(segment) and comes_back(archive), "also while its segment shares the damage")
+        server.stop()
+        server.start()
+        TAP.ok(comes_back(max(names[6:16], key=in_flight)), "also after a restart, in another term", server.log_tail())
         server.stop()
 
         settings = [*bucket.settings, "s3.access_key_id=" + object_servers.ID, "s3.secret_access_key=" + object_servers.SECRET]

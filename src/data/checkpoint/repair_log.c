@@ -19,12 +19,21 @@
 #define LOOK_BACK_SLOTS 256u
 #define AHEAD 8u /* slots fetched at the same time */
 
+/* What the archives around a gap tell about it.  Without them, we assume our own term. */
+struct neighbours {
+    struct segment earlier, later;
+    /* Before the last segments, which may have been in flight when a lost one was made. */
+    struct chain_floor place[WINDOW_MAX - 1];
+    uint32_t n_places;
+};
+
 struct stretch {
     struct repair_pass *p;
     struct checkpointer *c;
     struct chain_floor begin;
     struct chain_floor at; /* the chain is whole from here on; the term may be too high */
-    struct segment own, later, earlier; /* possible writers of a lost slot */
+    const struct neighbours *around;
+    struct segment later, earlier; /* possible writers of a lost slot */
     /* Those of the listed checkpoints, once a slot is lost. */
     struct chain_floor trusted[MANIFEST_CHECKPOINTS_MAX];
     uint32_t n_trusted;
@@ -46,6 +55,12 @@ own_fence(const struct checkpointer *c)
                             .term = c->options.term,
                             .writer = c->options.incarnation,
                             .fence = true};
+}
+
+static struct neighbours
+no_neighbours(const struct checkpointer *c)
+{
+    return (struct neighbours){.earlier = own_fence(c), .later = own_fence(c)};
 }
 
 /* CORRUPT: it is lost. */
@@ -137,7 +152,7 @@ look_below(struct stretch *s, uint64_t lost, struct error *error)
     bool is_near = true;
 
     s->n_below = s->n_near = 0;
-    s->earlier = s->own;
+    s->earlier = s->around->earlier;
     for (uint64_t slot = lost; s->n_below < PLACES_MAX && lost - slot < LOOK_BACK_SLOTS;
          slot--) {
         struct chain_floor after = {.next_slot = slot};
@@ -147,6 +162,8 @@ look_below(struct stretch *s, uint64_t lost, struct error *error)
         add_place(s, slot, s->begin);
         for (uint32_t i = 0; i < s->n_trusted; i++)
             add_place(s, slot, s->trusted[i]);
+        for (uint32_t i = 0; i < s->around->n_places; i++)
+            add_place(s, slot, s->around->place[i]);
         if (slot > 0)
             add_place(s, slot, archive_place_after(s->c, slot - 1));
         if (is_near && slot > s->begin.next_slot)
@@ -218,7 +235,7 @@ guess_segment(struct stretch *s, struct segment *guess, bool may_skim)
     struct buffer payload = {0};
     bool found = false;
 
-    *guess = s->own;
+    *guess = own_fence(s->c);
     guess->fence = false;
     guess->last_index = s->at.last_index;
     for (uint32_t i = 0; i < s->n_near && i < WINDOW_MAX && !found; i++) {
@@ -287,13 +304,13 @@ step_back(struct stretch *s, struct error *error)
 /* Refills the slots from `begin` to *end.  NOTFOUND: a gap remains, and *end follows it. */
 static t4_status
 refill(struct repair_pass *p, struct chain_floor begin, struct chain_floor *end,
-       struct error *error)
+       struct neighbours around, struct error *error)
 {
-    struct stretch s = {.p = p, .c = p->c, .begin = begin, .at = *end};
+    struct stretch s = {.p = p, .c = p->c, .begin = begin, .at = *end, .around = &around};
     uint64_t asked = end->next_slot;
     t4_status status = T4_OK;
 
-    s.own = s.later = own_fence(p->c);
+    s.later = around.later;
     while (status == T4_OK && s.at.next_slot > begin.next_slot) {
         char key[SLOT_KEY_BYTES];
 
@@ -431,11 +448,11 @@ pass_fences(struct archives *a, struct chain_floor *end, size_t next, struct err
 /* Makes the archives between two places from raw slots.  They replace names `from` to `to`. */
 static t4_status
 archive_again(struct archives *a, struct chain_floor begin, struct chain_floor end,
-              size_t from, size_t to, struct error *error)
+              size_t from, size_t to, struct neighbours around, struct error *error)
 {
     struct checkpointer *c = a->p->c;
     struct chain_floor whole = end;
-    t4_status status = refill(a->p, begin, &whole, error);
+    t4_status status = refill(a->p, begin, &whole, around, error);
 
     while (status == T4_OK && begin.next_slot < end.next_slot) {
         struct archive made;
@@ -474,6 +491,39 @@ is_reported(const struct repair_pass *p, struct archive_name name)
     return found;
 }
 
+/* From the archive that was read last.  False: line i has no segment. */
+static bool
+read_head(const struct archives *a, size_t i, struct segment *head)
+{
+    const struct archive_slot *s = &a->index.slot[i];
+
+    return !s->skipped &&
+           segment_decode(slice_of(a->object.data + s->offset, s->length), head) == T4_OK;
+}
+
+/* Notes the last segments of archive `name`, which was read last, and of those before it. */
+static t4_status
+note_earlier(struct archives *a, size_t name, struct neighbours *n, struct error *error)
+{
+    t4_status status = T4_OK;
+
+    do {
+        for (size_t i = a->index.n; i-- > 0 && n->n_places < WINDOW_MAX - 1;) {
+            struct segment head;
+
+            if (!read_head(a, i, &head))
+                continue;
+            if (n->n_places == 0)
+                n->earlier = head;
+            n->place[n->n_places] = (struct chain_floor){
+                .next_slot = a->index.slot[i].slot, .last_index = head.first_index - 1};
+            memcpy(n->place[n->n_places++].hash, head.previous, HASH_BYTES);
+        }
+    } while (n->n_places < WINDOW_MAX - 1 && name > 0 &&
+             (status = read_archive(a, --name, error)) == T4_OK);
+    return status == T4_E_CORRUPT ? T4_OK : status;
+}
+
 /*
  * The archives from name *at on reach the floor, but the next older one is lost.  Rebuilds
  * everything down to an intact one.  NOTFOUND: a gap remains, and *end follows it.
@@ -483,6 +533,7 @@ close_gap(struct archives *a, size_t *at, struct chain_floor *end, struct error 
 {
     const struct manifest_object *m = objectlog_manifest(a->p->c->log);
     struct chain_floor begin = a->begin;
+    struct neighbours around = no_neighbours(a->p->c);
     size_t to = *at;
     t4_status status = T4_E_CORRUPT;
 
@@ -491,13 +542,18 @@ close_gap(struct archives *a, size_t *at, struct chain_floor *end, struct error 
     *end = status == T4_OK ? a->index.begin : m->floor;
     if (status != T4_OK && status != T4_E_CORRUPT)
         return status;
+    for (size_t i = 0; status == T4_OK && i < a->index.n; i++)
+        if (read_head(a, i, &around.later))
+            break;
     while (*at > 0 && (status = read_archive(a, *at - 1, error)) == T4_E_CORRUPT)
         --*at;
+    if (*at > 0 && status == T4_OK) {
+        begin = a->index.end;
+        status = note_earlier(a, *at - 1, &around, error);
+    }
     if (*at > 0 && status != T4_OK)
         return status;
-    if (*at > 0)
-        begin = a->index.end;
-    status = archive_again(a, begin, *end, *at, to, error);
+    status = archive_again(a, begin, *end, *at, to, around, error);
     if (status == T4_OK)
         *end = begin;
     return status;
@@ -548,7 +604,7 @@ repair_log(struct repair_pass *p, struct error *why, struct error *error)
     if (is_new)
         end = checkpointer_newest_mark(p->c).place;
     if (end.next_slot > m->floor.next_slot)
-        status = refill(p, m->floor, &end, error);
+        status = refill(p, m->floor, &end, no_neighbours(p->c), error);
     if (status == T4_OK)
         status = repair_archives(p, m->archive, &end, error);
     if (status != T4_OK && status != T4_E_NOTFOUND)
