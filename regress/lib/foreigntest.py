@@ -44,6 +44,7 @@ class StandIn(grpc.GenericRpcHandler):
 
     def __init__(self, server, is_kine=False):
         self.is_kine, self.counts_all, self.hidden, self.after_page = is_kine, True, None, lambda: None
+        self.lacks = ("/Snapshot",)
         self.channel = grpc.insecure_channel(server.address, options=t4test.CHANNEL_OPTIONS)
         self.address = "127.0.0.1:%d" % t4test.free_port()
         self.server = grpc.server(ThreadPoolExecutor(2), [self])
@@ -66,7 +67,7 @@ class StandIn(grpc.GenericRpcHandler):
     def answer(self, method, request, context):
         if self.is_kine and "KV/" not in method:
             context.abort(grpc.StatusCode.UNKNOWN, "this is not supported")
-        if method.endswith("/Snapshot"):
+        if method.endswith(self.lacks):
             context.abort(grpc.StatusCode.UNIMPLEMENTED, "not supported")
         try:
             response = self.channel.unary_unary(method)(

@@ -154,11 +154,16 @@ def without_snapshots():
         TAP.equal(glob.glob("ranged*"), [], "neither leaves a file")
         TAP.ok("move with t4 export" in Mirror(source.address).refusal(), "--mirror of such a server names t4 export")
 
+        source.hidden, source.lacks = None, ("/Snapshot", "/AuthStatus")
+        TAP.ok(not report("export", "open", ROOT, *at(source))["auth_enabled"], "a needless password does not lock the export")
         root = enable(server)
         add_user(root, "alice", (READ, b"a", b"b"))
+        said = report("export", "locked", ROOT, *at(source))
+        TAP.equal((said["auth_enabled"], said["not_taken"].get("passwords")), (True, 2), "without AuthStatus, the login shows that authentication is on")
+        source.lacks = ("/Snapshot",)
         want = content(root)[0] + 1
         steps = [lambda: root.compact(root.put(b"/before").header.revision), lambda: root.put(b"/after"), lambda: root.lease_revoke(2)]
-        source.hidden, source.after_page = None, lambda: steps and steps.pop(0)()
+        source.after_page = lambda: steps and steps.pop(0)()
         said = report("export", "ranged", ROOT, *at(source))
         TAP.equal((said["revision"], said["not_taken"]), (want, {"passwords": 2, "lease_deadlines": 3}),
                   "after one compaction, it starts again at a newer revision")
@@ -198,6 +203,8 @@ def like_kine():
         status, output, errors = run("export", "-", *at(source))
         TAP.ok(status == 0 and output.count('"put"') == 1 and "only those that begin with /" in errors,
                "an older kine gives Kubernetes' keys, with a warning", errors)
+        source.hidden = b"/a"
+        refuses(TAP, "and is refused if it skips one", "but lists fewer", "export", "skipped", *at(source))
 
 
 with tempfile.TemporaryDirectory() as scratch, contextlib.chdir(scratch):

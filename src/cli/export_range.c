@@ -15,6 +15,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "api/client/login.h"
 #include "cli/inspect_remote.h"
 #include "cli/words.h"
 #include "data/lease/lease.h"
@@ -74,7 +75,7 @@ take_key(void *arg, const struct inspected_version *v)
         record.kv.version = v->create_revision == v->revision ? 1 : 2;
     note_lease(r, v->lease);
     return draft_add_version(r->draft, &record, &r->failure) == T4_OK &&
-           (r->all == 0 || r->found <= r->all);
+           r->found <= r->all;
 }
 
 static t4_status
@@ -92,34 +93,39 @@ read_keys_from(struct reading *r, uint8_t first_byte, struct error *error)
 static t4_status
 read_keys(struct reading *r, struct error *error)
 {
-    const struct t4_slice open = {};
+    const struct t4_slice open = {}, slash = slice_str("/"), after_slash = slice_str("0");
+    bool has_only_slash;
     t4_status status;
 
     /* This only finds the revision.  A count is certain to belong to one only if it names it. */
-    if (remote_count(&r->remote, slice_str("/"), slice_str("0"), 0, &(uint64_t){},
-                     error) != T4_OK)
+    if (remote_count(&r->remote, slash, after_slash, 0, &(uint64_t){}, error) != T4_OK)
         return error->status;
     if (r->remote.header.revision < 1)
         return error_set(error, T4_E_INVALID, "the server does not report its revision");
     r->draft->revision = r->draft->compacted = r->remote.header.revision;
     status = remote_count(&r->remote, open, open, r->draft->revision, &r->all, error);
     /* Older releases of kine count no keys in an open-ended range, or fail on PostgreSQL. */
-    if (status == T4_OK || strstr(error->message, "invalid byte sequence") != nullptr)
+    has_only_slash = status == T4_OK
+                         ? r->all == 0
+                         : strstr(error->message, "invalid byte sequence") != nullptr;
+    if (has_only_slash)
+        status = remote_count(&r->remote, slash, after_slash, r->draft->revision, &r->all,
+                              error);
+    if (status == T4_OK)
         status = read_keys_from(r, '/', error);
     /* Stopping early spares kine on PostgreSQL, which refuses bounds that are not UTF-8. */
     for (unsigned i = 1; i <= 256 && status == T4_OK && r->found < r->all; i++)
-        if (i != '/')
+        if (i != '/' && !has_only_slash)
             status = read_keys_from(r, (uint8_t)i, error);
-    if (status != T4_OK || r->found == r->all)
-        return status;
-    if (r->all == 0) {
+    if (status == T4_OK && has_only_slash && r->found == r->all && r->all > 0) {
         progress_hold(true);
         command_warn(r->job->v,
                      "this server cannot list all its keys, so the export has only "
                      "those that begin with /, as all keys of Kubernetes do");
         progress_hold(false);
-        return T4_OK;
     }
+    if (status != T4_OK || r->found == r->all)
+        return status;
     error_set(error, T4_E_CORRUPT,
               "the server counts %" PRIu64 " keys at revision %" PRId64 ", but lists %s",
               r->all, r->draft->revision, r->found < r->all ? "fewer" : "more");
@@ -235,7 +241,7 @@ read_accounts(struct reading *r, struct error *error)
     struct client *c = r->remote.client;
     /* All three requests are empty. */
     Etcdserverpb__AuthStatusRequest q = ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
-    Etcdserverpb__AuthStatusResponse *state;
+    Etcdserverpb__AuthStatusResponse *state = nullptr;
     Etcdserverpb__AuthRoleListResponse *roles = nullptr;
     Etcdserverpb__AuthUserListResponse *users = nullptr;
     t4_status status = REMOTE_ASK(c, "Auth/AuthStatus", &q, auth_status, &state, error);
@@ -243,9 +249,10 @@ read_accounts(struct reading *r, struct error *error)
     if (status != T4_OK && !remote_lacks_method(error))
         return status;
     error_clear(error);
-    if (status != T4_OK)
+    /* Without AuthStatus, our login shows that authentication is on. */
+    if (status != T4_OK && !client_has_token(c))
         return T4_OK;
-    r->draft->auth.enabled = state->enabled;
+    r->draft->auth.enabled = status != T4_OK || state->enabled;
     status = REMOTE_ASK(c, "Auth/RoleList", &q, auth_role_list, &roles, error);
     for (size_t i = 0; status == T4_OK && i < roles->n_roles; i++)
         status = read_role(r, roles->roles[i], error);

@@ -5,6 +5,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "api/client/login.h"
+
 #include <string.h>
 
 #include "api/client/client_int.h"
@@ -111,6 +113,12 @@ prepare_call(struct client *c, uint64_t timeout_ns, struct error *error)
     if (c->options.token_file != NULL && !c->logged_in)
         return read_token_file(c, error) == T4_OK ? 0 : GRPC_STATUS_UNAUTHENTICATED;
     return c->options.user != NULL && !c->logged_in ? log_in(c, timeout_ns, error) : 0;
+}
+
+bool
+client_has_token(const struct client *c)
+{
+    return !GRPC_SLICE_IS_EMPTY(c->token);
 }
 
 bool
