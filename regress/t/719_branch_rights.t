@@ -171,6 +171,45 @@ def sealed_production():
             TAP.ok(until(lambda: "parent" not in ask(job, "doctor")[1]), "the detach works", ask(job, "doctor")[1])
 
 
+def passing_denials():
+    names, parent, own = NAMES | {"PREFIX": "moody", "JOB": "ci/moody"}, "s3://bucket/moody", "s3://bucket/ci/moody"
+    admin = s3.grant("admin", policy(policytest.DATABASE, **names) + policy(policytest.DATABASE, BUCKET="bucket", PREFIX="ci"))
+    user, clock = s3.grant("moody-job", policy(policytest.CI_JOB, **names)), Clock()
+    user.environment |= clock.environment
+    reads = "GET /bucket/moody/"
+
+    def saves():
+        return job.log().count("has saved its keys")
+
+    def refuse_for_long(code):
+        s3.clear()
+        s3.rule(reads, s3.status(403, code), 1 << 30)
+        assert until(lambda: "cannot read its parent" in ask(job, "doctor")[1])
+        for step in 11 * 60, 0:  # the job must look at its parent before and after the jump
+            looks = s3.count(reads + "branches/latest")
+            assert until(lambda n=looks: s3.count(reads + "branches/latest") > n + 2)
+            clock.advance(step)
+
+    with admin.start(parent, *EAGER) as production:
+        fill(production)
+        checkpoint(production)
+        must(admin.run("branch", "fork", "ci", "--into=" + own, "--endpoints=" + production.address))
+    with user.start(own, "--scrub-interval=1s") as job:
+        assert until(lambda: Rest(job).get("/status")["hydrated"])
+        refuse_for_long("ExpiredToken")
+        said = ask(job, "doctor")[1] + job.log()
+        TAP.ok("denied access for over" not in said and saves() == 0, "an expired token is not taken for a deleted parent", said)
+        refuse_for_long("AccessDenied")
+        TAP.ok(until(lambda: saves() > 0), "a lasting denial of access is", job.log_tail())
+        s3.clear()
+        assert until(lambda: "can rely on its parent again" in job.log())
+        looks = s3.count(reads + "branches/latest")
+        assert until(lambda: s3.count(reads + "branches/latest") > looks + 1)
+        before = saves()
+        must(admin.run("branch", "unfork", "ci", "--object-store=" + parent))
+        TAP.ok(until(lambda: saves() > before), "if the denial ends, the job saves its keys again when it is released", job.log_tail())
+
+
 with policytest.Amazon() as s3:
     owner = s3.grant("production", policy(policytest.DATABASE, **NAMES))
     trusted = s3.grant("trusted", policy(policytest.DATABASE, BUCKET="bucket", PREFIX="ci") + READS_PRODUCTION)
@@ -189,4 +228,5 @@ with policytest.Amazon() as s3:
     two_steps()
     server_of_its_own()
     sealed_production()
+    passing_denials()
 TAP.done()

@@ -101,7 +101,7 @@ probing_begin(struct leadership *l, bool store_answers)
         thread_start_or_run(&p->thread, "t4-probe", probe_new_store, l);
         return;
     }
-    /* A host's databases all use its service, so its own probe speaks for them. */
+    /* A host's databases all lie in its bucket, so its own probe speaks for them. */
     if (!store_answers || l->options.hand_over != NULL || l->options.set.unsafe_store)
         return;
     p->runs = p->is_repeat = true;

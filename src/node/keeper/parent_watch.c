@@ -172,6 +172,9 @@ turn(void *parent_watch)
     if (status == T4_E_DENIED && object_folder(w->store).id != 0 &&
         !object_is_outside(w->store))
         return UNTIL_WOKEN;
+    /* A save after a denial may have been needless, and a later release needs its own. */
+    if (status == T4_OK && r.fate == PARENT_KEEPS)
+        w->is_saved = false;
     if (status == T4_OK && may_mend(w))
         status = mend(w, &r);
     if (ns == 0 || ns > EVERY_NS)

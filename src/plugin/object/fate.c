@@ -11,6 +11,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <string.h>
+
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/units.h"
@@ -139,7 +141,7 @@ note_unreadable(const char *url, t4_status status, struct parent_report *out)
         hint = "keep the branch's server running, which saves its keys in the branch's "
                "own store. If the parent is gone, then run t4 branch detach with "
                "credentials that may list the parent's bucket; otherwise allow this "
-               "branch to read the parent again";
+               "branch to read the parent again, and give it the parent's seal keys";
     } else {
         error_wrap(&out->why, "the parent's store %s cannot be read", url);
         if (status == T4_E_DENIED)
@@ -153,13 +155,28 @@ note_unreadable(const char *url, t4_status status, struct parent_report *out)
     error_hint(&out->why, "%s", hint);
 }
 
+/*
+ * True if S3 has refused a read for lack of a permission.  A seal, bad credentials and a wrong
+ * clock also give DENIED, and only the plugin's words tell them apart.
+ */
+static bool
+may_hide_absence(const struct error *denial)
+{
+    return denial != nullptr &&
+           strstr(denial->hint, "need the permission s3:") != nullptr;
+}
+
 /* Call it with each result of reading the parent's registry. */
 static bool
-seems_gone(struct parent_link *link, t4_status status, uint64_t now)
+seems_gone(struct parent_link *link, t4_status status, const struct error *why,
+           uint64_t now)
 {
     uint64_t at = 0;
+    /* A refusal without S3's code may come from a proxy. */
+    bool is_denied = status == T4_E_DENIED && may_hide_absence(why) &&
+                     strstr(why->message, "AccessDenied") != nullptr;
 
-    if (status != T4_E_DENIED && status != T4_E_NOTFOUND) {
+    if (!is_denied && status != T4_E_NOTFOUND) {
         link->gone_at_ns = 0;
         return false;
     }
@@ -178,7 +195,7 @@ ask_parent(struct object_store *s, const struct object_policy *policy, bool read
 
     if (status == T4_OK)
         status = read_lines(parent, &known->ancestry, policy, out);
-    out->seems_gone = seems_gone(link, status, env_now_ns(s->env));
+    out->seems_gone = seems_gone(link, status, &out->why, env_now_ns(s->env));
     if (status != T4_OK) {
         note_unreadable(known->url, status, out);
     } else if (out->fate == PARENT_RELEASED) {
@@ -430,7 +447,8 @@ parent_explain(struct object_store *s, t4_status status, uint64_t timeout_ns,
         find_cause(s, OBJECT_ONCE(timeout_ns), &r);
     else if (object_is_passing(status))
         link->away_until_ns = env_now_ns(s->env) + AWAY_NS;
-    if ((r.fate == PARENT_RELEASED || r.seems_gone) && status == T4_E_DENIED)
+    if (status == T4_E_DENIED &&
+        (r.fate == PARENT_RELEASED || (r.seems_gone && may_hide_absence(error))))
         status = T4_E_NOTFOUND;
     if (status == T4_E_NOTFOUND && !atomic_exchange(&link->has_warned, true))
         LOG_WARN("the parent's store lacks a file that this branch has inherited",
@@ -443,9 +461,10 @@ parent_explain(struct object_store *s, t4_status status, uint64_t timeout_ns,
         error_hint(error, "%s", r.why.hint);
     else if (status == T4_E_DENIED)
         error_hint(error, "either this branch must be allowed to read that object, for "
-                          "example with other credentials in --parent-plugin-option; or "
-                          "the parent has lost it, which S3 also reports as denied, so "
-                          "run t4 recover with the parent's store");
+                          "example with other credentials in --parent-plugin-option, "
+                          "and needs its seal keys; or the parent has lost it, which S3 "
+                          "also reports as denied, so run t4 recover with the parent's "
+                          "store");
     return status;
 }
 
