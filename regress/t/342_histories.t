@@ -67,16 +67,23 @@ def left_out(site, *more):
     return old, new
 
 
+def saved_writes(server):
+    folder = pathlib.Path(server.data_dir)
+    return ("".join(t4("wal", "export", "--file=%s" % path) for path in folder.glob("divergent-*")) +
+            "".join(t4("wal", "export", "--data-dir=%s" % path) for path in folder.glob("replaced-*")))
+
+
 def discard():
     for name, options in FORMATS.items():
         with Site(1, *options) as site:
             old, new = left_out(site)
             want = session(old, "k=current", *("paid%d=1" % i for i in range(6)))
-            TAP.ok("t4 recover" in refusal(upgraded(new)), name + ": a disk that a re-seed left out is refused")
-            TAP.equal(session(new, options=["--discard-divergent-tail"]), want, "... and with the flag has the store's keys")
+            if OLD_FORMAT in options:  # no era says that an operator has chosen
+                TAP.ok("t4 recover" in refusal(upgraded(new)), name + ": a disk that a re-seed left out needs a flag")
+            flags = ["--discard-divergent-tail"] if OLD_FORMAT in options else []
+            TAP.equal(session(new, options=flags), want, name + ": a disk that a re-seed left out gets the store's keys")
             TAP.equal(session(new), want, "... also after a restart")
-            saved = [t4("wal", "export", "--file=%s" % path) for path in pathlib.Path(new.data_dir).glob("divergent-*")]
-            TAP.ok("gone3" in "".join(saved) or "Z29uZTM" in "".join(saved), "... and its own writes are saved")
+            TAP.ok("gone3" in saved_writes(new), "... and its own writes are saved")
 
     with Site(1) as site:
         old, new = left_out(site, *("large%d=%s" % (i, os.urandom(600000).hex()) for i in range(4)))
@@ -94,11 +101,12 @@ def collected_seed():
         session(harmless, "early=1")
         old, new = left_out(site)
         want = collect_history(site, old)
-        TAP.ok("acknowledged writes" in refusal(new), "a left-out disk is refused after the seed's log is collected")
-        TAP.ok("lacks them" in reseed(*directories([new]), "--to=" + site.url, status=1), "... and reseed reports its writes")
+        TAP.ok("lacks them" in reseed(*directories([new]), "--to=" + site.url, status=1),
+               "reseed reports a left-out disk's writes after the seed's log is collected")
         TAP.ok("nothing to re-seed" in reseed(*directories([harmless]), "--to=" + site.url), "an older disk is no loss")
         TAP.equal(session(harmless), want, "... and catches up")
-        TAP.equal(session(new, options=["--discard-divergent-tail"]), want, "the left-out disk follows on request")
+        TAP.equal(session(new), want, "the left-out disk follows")
+        TAP.ok("gone3" in saved_writes(new), "... and keeps its own writes")
 
 
 def collected_seed_without_eras():
