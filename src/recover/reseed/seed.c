@@ -403,7 +403,7 @@ begin(struct seed *z, struct subject *s, struct error *error)
 static t4_status
 check_checkpoint(const struct subject *s, struct error *error)
 {
-    struct history_options o = {.env = s->donor->env};
+    struct history_options o = {.env = s->donor->env, .tmp = s->dir};
     struct history *h = nullptr;
     struct t4_slice key, value;
     t4_status status = objectlog_open(objectlog_options(s->log), &o.log,
