@@ -193,7 +193,7 @@ function callForm(module, code) {
     chosenFunctions.set(code.name, names.value);
     args.lastChild.value = typedArguments.get(fullName()) ?? "{}";
   };
-  code.area.addEventListener("change", () => optional(listFunctions()));
+  code.area.addEventListener("blur", () => optional(listFunctions()));
   list(module.functions ?? []);
   optional(listFunctions());
   return h(
