@@ -148,6 +148,7 @@ def the_way_back(ui, shop):
     with ui.test("a moment before the history is an error, not an empty list"):
         ui.open("keys", at="2001-01-01T00:00:00Z")
         ui.click("Back to now", "link")
+        ui.shows("as they are now")
 
 
 def editing(ui, shop):

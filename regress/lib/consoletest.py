@@ -129,9 +129,16 @@ class Console:
     def open(self, page, **query):
         """Opens the page afresh, so that nothing on the screen is left from an earlier step."""
         if self.page.url.startswith(self.origin):
-            self.page.goto(self.origin + "ui/#/nowhere")
+            self._go("nowhere")
             self.shows("This page does not exist")
-        self.page.goto("%sui/#/%s?%s" % (self.origin, page, urllib.parse.urlencode(query, quote_via=urllib.parse.quote)))
+        self._go("%s?%s" % (page, urllib.parse.urlencode(query, quote_via=urllib.parse.quote)))
+
+    def _go(self, route):
+        """In Firefox, goto() can wait forever for a change of the fragment that closely follows another."""
+        if self.page.url.startswith(self.origin + "ui/#"):
+            self.page.evaluate("route => { location.hash = `#/${route}`; }", route)
+        else:
+            self.page.goto("%sui/#/%s" % (self.origin, route))
 
     def shows(self, text, where="main"):
         expect(self.find(where).filter(has_text=text).first).to_be_visible()
