@@ -39,6 +39,7 @@ ALLOWED = {
     "src/cli/words.c": (1, "a flag's range, not an error"),
     "src/format/wire/etcd_error.c": (1, "etcd's texts"),
     "src/mirror/remote.c": (1, "kine tells only in words that it lacks a method"),
+    "src/plugin/object/fate.c": (2, "the plugin interface has one status for all denials; 719 checks the words"),
     "src/service/conceal.c": (1, "redacts log lines and the reports of peers, which are only text"),
     "src/tools/check/engine_faults.c": (2, "checks that a plugin's message names the folder"),
     "src/tools/check/store.c": (2, "checks that a plugin's message has no secret"),
