@@ -8,7 +8,6 @@ SPDX-License-Identifier: Apache-2.0
 
 import os
 import pathlib
-import re
 import shutil
 import subprocess
 import sys
@@ -157,16 +156,14 @@ def switchover_to_forked_branch():
         west.first.start()
         rejoin(east, old, again, west)
         old.start(wait=False)
-        wait_for("the refusal", lambda: "acknowledged writes" in any_t4("get", "lost", "--branch=fix", "--consistency=s",
-                                                                        "--endpoints=" + old.address).stdout)
         with again.killed("switchover", "--timeout=10m") as switchover:
-            wait_for("its answer", lambda: "cannot take over" in old.log() or switchover.poll() is not None)
-            TAP.equal(again.line("site", "role"), "asked", "a standby with a forked copy of a branch does not answer a switchover")
-            attempts = old.log().count("cannot open the database")  # the folder must not move in the middle of one
-            wait_for("another attempt", lambda: old.log().count("cannot open the database") > attempts)
-            for folder in files(old, "db/" + "?" * 16):
-                folder.rename(folder.parent.with_name("aside"))
-            TAP.ok(switchover.wait(120) == 0, "... until that folder is moved away", old.log_tail())
+            TAP.ok(switchover.wait(120) == 0, "a standby takes over although its copy of a branch had forked", old.log_tail())
+        words = "get", "--prefix", "", "--branch=fix", "--endpoints=" + old.address
+        wait_for("the branch", lambda: any_t4(*words).returncode == 0)
+        found = t4(*words)
+        TAP.ok("copied" in found and "lost" not in found, "... with the branch as the promotion chose it", found)
+        TAP.ok(any('"lost"' in t4("wal", "export", "--data-dir=%s" % path) for path in files(old, "db/*/replaced-*")),
+               "... and keeps the write that it gave up")
 
 
 def switchover_to_forked_sleeper():
@@ -194,12 +191,10 @@ def switchover_to_forked_sleeper():
         words = [t4test.T4.binary, "standby", "switchover", "--object-store=" + again.url, "--timeout=10m"]
         with subprocess.Popen(words, stdout=subprocess.DEVNULL) as switchover:
             try:
-                wait_for("its answer", lambda: "cannot take over" in old.log() or switchover.poll() is not None)
-                TAP.ok(re.search("cannot take over.*database=blue", old.log()) and switchover.poll() is None,
-                       "nor does one with a forked tenant that no client has asked for", old.log_tail())
-                note, = (path for path in files(old, "db/*.open") if "blue" in path.read_text())
-                note.with_suffix("").rename(old.directory + "/aside")
-                TAP.ok(switchover.wait(120) == 0 and put_into(old, "blue", "last"), "... until that folder is moved away", old.log_tail())
+                TAP.ok(switchover.wait(120) == 0 and put_into(old, "blue", "last"),
+                       "so does one with a forked tenant that no client has asked for", old.log_tail())
+                TAP.ok(any('"lost"' in t4("wal", "export", "--data-dir=%s" % path) for path in files(old, "db/*/replaced-*")),
+                       "... and keeps the write that it gave up")
             finally:
                 switchover.kill()
 
