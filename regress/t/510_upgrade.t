@@ -160,6 +160,7 @@ def restored_backup():
     source, fleet = Fleet("--wal-sync-upload=false", HOLD), Fleet()
     unpack_fleet(source)
     with source:
+        source.wait_state("awake", "awake")  # a stop while it wakes would leave its lock taken
         source.stop()  # the bucket now has the catalog
         backup = "file://%s/backup" % fleet.directory
         for verb, store in (("save", source.store), ("restore", fleet.store)):
