@@ -186,7 +186,7 @@ def overlaps():
         seen = len(family.store.requests())
         family.store.control("hold remove " + folder + "probe/")
         b = family.server("b").start(wait=False)
-        TAP.ok(until(lambda: sent("list .*/probe/") == 1 and sent("get .*/probe/") == 6),
+        TAP.ok(until(lambda: sent("list .*/probe/") == 2 and sent("get .*/probe/") == 6),
                "the checks of the probe run in parallel")
         family.store.control()
         b.wait_ready()

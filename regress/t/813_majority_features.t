@@ -197,10 +197,10 @@ def lost_objects(cluster):
 
     t4test.kill_together([a, b, c])
     wipe(cluster.store.path)
-    assert "with all its writes" in reseed(*directories([a, b, c]), "--to=" + cluster.store.plain_url)
+    assert "revisions continue at" in reseed(*directories([a, b, c]), "--to=" + cluster.store.plain_url)
     assert "--accept-loss" in on_store(cluster, "recover")  # the lock still has its members
     restart([a, b, c])
-    assert put(settle(cluster)[0], b"stored") < JUMP and keys(a) == {b"stored", b"without a store"}
+    assert put(settle(cluster)[0], b"stored") > JUMP and keys(a) == {b"stored", b"without a store"}
     on_store(cluster, "verify", "--deep")
 
 
