@@ -78,7 +78,7 @@ def clang_tidy(paths):
     libraries = run(["pkg-config", "--cflags-only-I", "libxml-2.0", "luajit"])[1].split()
     folders = ["src", "src/include", "plugins", "plugins/gcs", "plugins/s3", "regress/unit", "regress/simulation", t4test.BUILD_DIR + "/src"]
     return ["clang-tidy-22", "--quiet", "--config-file=.clang-tidy", *paths, "--", t4test.C_STANDARD, "-Wall",
-            "-D__builtin_clear_padding=(void)",  # only GCC has it
+            "-D__builtin_clear_padding=(void)", "-D__builtin_shuffle(v,order)=((v) + (order))",  # only GCC has them
             "-D_GNU_SOURCE", "-DT4_ASSERTIONS", *(f'-DT4_{name}=""' for name in ("VERSION", "PLUGIN_DIR", "LIBRARY_DIR", "SRC_DIR")),
             *("-I" + folder for folder in folders), f"-iquote{t4test.BUILD_DIR}/src/pb", *libraries]
 
