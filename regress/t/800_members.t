@@ -6,6 +6,7 @@ The election timeout is a minute, so the lead moves only when the test moves it.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import glob
 import os
 import shutil
 import subprocess
@@ -131,10 +132,9 @@ def lose_all(cluster, a, b, c):
     tap.ok(retry(a.client.put, b"stored").header.revision > revision + 2**36 and keys(a) == kept,
            "with --accept-loss it continues above every lost revision", said)
     start(c)
-    tap.ok(c.wait(120) == 1 and "t4 recover" in c.log_tail(3),
-           "a former member refuses to mix the two histories", c.log_tail())
-    start(c, "--discard-divergent-tail")
-    tap.equal(keys(c), kept, "it follows once it may discard the lost writes")
+    tap.equal(keys(c), kept, "a former member does not mix the two histories")
+    saved, = glob.glob(c.data_dir + "/replaced-*")
+    tap.ok("lost" in t4("inspect", "list", "--data-dir=" + saved), "and keeps the lost write in a folder")
 
 
 def shrink(cluster, a, c):

@@ -198,7 +198,7 @@ def lost_objects(cluster):
     t4test.kill_together([a, b, c])
     wipe(cluster.store.path)
     assert "revisions continue at" in reseed(*directories([a, b, c]), "--to=" + cluster.store.plain_url)
-    assert "--accept-loss" in on_store(cluster, "recover")  # the lock still has its members
+    assert "--accept-loss" not in on_store(cluster, "recover")  # after the jump, no disk can have more
     restart([a, b, c])
     assert put(settle(cluster)[0], b"stored") > JUMP and keys(a) == {b"stored", b"without a store"}
     on_store(cluster, "verify", "--deep")
