@@ -209,6 +209,9 @@ judge(const char *what, const struct window *usual, bool has_stayed)
         /* A request may wait for one call to the bucket to end, and then for its own. */
         if (strcmp(mode(), "none") == 0)
             most = MAX(most, 2 * store_settings.latency_ns);
+        /* Between those two, the leader may read the lock and look for an older database. */
+        if (p == UPLOAD)
+            most = MAX(most, usual->slowest[WRITE] + 4 * store_settings.latency_ns);
         /* The operator has asked to wait for it. */
         if (strcmp(mode(), "all") == 0 && sickness != BUCKET)
             most += sickness == MTU
