@@ -545,7 +545,7 @@ plan_steps(struct recovery_plan *p, const struct found_copy *keep)
     buffer_free(&start.losses.losses);
 }
 
-/* A later copy has all writes of the chosen one, so keeping that is no way to go back. */
+/* A later copy has all writes of the chosen one, so it cannot be used to go back. */
 static void
 explain_ignored_choice(struct recovery_plan *p, const struct found_copy *keep)
 {
