@@ -134,10 +134,16 @@ TABLES: dict[str, list[list[str | Cell]]] = {
 RUN = ("Measured on {date}: t4 {t4}, beside etcd {etcd}, with kube-apiserver {kubernetes}.\n"
        "Servers and clients shared an otherwise idle machine with {machine}.\n"
        "CPU steal was at most {stolen}% in each benchmark.")
-SUMMARY = ("Behind a Kubernetes API server, three t4 servers need {} µs of CPU time for a request, and three etcd servers need {} µs.\n"
-           "Under the simulated load of 100,000 nodes on two cores, one t4 server completes {} writes a second, and one etcd server completes {}.\n"
-           "With 10 GB of data, the first page of a list takes {} ms in t4, and {} ms in etcd.")
-QUOTED = [api(CPU), giant("writes_per_s")[0], large("first page, ms")]
+SUMMARY = """\
+| | t4 | etcd |
+|---|---|---|
+| a get through the Kubernetes API server, while others write | {} ms | {} ms |
+| the pause in writes after the leader's process crashes | {} ms | {} ms |
+| with 10 GB of data, the first read after a start on an empty disk | {} s | needs a snapshot or its peers |
+| the same after a restart on its own disk | {} s | {} s |
+| the servers' CPU time for a request through the API server | {} µs | {} µs |"""
+QUOTED = [Cell("reads", "three-tls", "get_p50_us", 1000), crashes("pause_ms", statistics.median)[0],
+          large("first read on an empty disk, s", has_etcd=False), large("first read after a restart, s"), api(CPU)]
 
 
 def table(rows: list[list[str | Cell]], results: Results) -> str:
