@@ -178,7 +178,7 @@ T4_SWITCH([werror],[treat compiler warnings as errors],[T4_CFLAGS="$T4_CFLAGS -W
 
 dnl gRPC brings fifty shared libraries, and loading those is half the cost of a short command.
 AC_ARG_ENABLE([static-grpc],[AS_HELP_STRING([--enable-static-grpc],
-  [link gRPC into t4 if its archives are installed, so that commands start twice as fast])])
+  [for tests: link gRPC, OpenSSL and other libraries into t4, at a fixed address, so that it starts much faster])])
 AS_IF([test "$enable_static_grpc" = yes && test -n "$GRPC_LIBS"],
   [AC_MSG_CHECKING([whether gRPC links statically])
    dnl pkg-config does not reach abseil at the depth that we allow it.
@@ -186,9 +186,11 @@ AS_IF([test "$enable_static_grpc" = yes && test -n "$GRPC_LIBS"],
    folder=`dirname "$folder"`
    archives=`{ "$PKG_CONFIG" --static --libs-only-l grpc | tr ' ' '\n' | grep -E '^-l(address_sorting|cares|re2|upb)'
      ls "$folder" | sed -n 's/^lib\(absl_.*\)\.a$/-l\1/p'; } | tr '\n' ' '`
-   STATIC_LIBS="-Wl,-Bstatic,--start-group -lgrpc -lgpr $archives$SNAPPY_LIBS -lstdc++ -Wl,--end-group,-Bdynamic"
+   archives="$archives$SNAPPY_LIBS $PROTOBUF_C_LIBS $NGHTTP2_LIBS $YAML_LIBS $ZLIB_LIBS $ZSTD_LIBS"
+   archives="$archives `"$PKG_CONFIG" --static --libs-only-l libssl libcrypto`"
+   STATIC_LIBS="-no-pie -Wl,-Bstatic,--start-group -lgrpc -lgpr $archives -lstdc++ -Wl,--end-group,-Bdynamic"
    T4_SAVED=$LIBS
-   LIBS="$STATIC_LIBS $SSL_LIBS $CRYPTO_LIBS $ZLIB_LIBS -lpthread -lm $LIBS"
+   LIBS="$STATIC_LIBS -l:libmicrohttpd.a -lpthread -lm $LIBS"
    AC_LINK_IFELSE([AC_LANG_CALL([],[grpc_init])],[AC_MSG_RESULT([yes])],
      [AC_MSG_RESULT([no])
       STATIC_LIBS=])

@@ -358,7 +358,7 @@ class Server:
         if isinstance(self, T4) and self.directory.startswith("/dev/shm/") and os.path.exists(SPARSE_RESERVE):
             environment.setdefault("LD_PRELOAD", SPARSE_RESERVE)
         # A test that is not about logins would pay for a password check in each command. The last release lacks the setting.
-        if isinstance(self, T4) and self.opens_new_fleet and "--fleet" in argv and self.binary == T4.binary:
+        if isinstance(self, T4) and self.opens_new_fleet and "--fleet" in argv and str(self.binary).startswith(T4.binary):
             environment["T4_INITIAL_ACCESS"] = "open"
         environment.update(self.environment)
         # Linux shares the CPU between sessions first. In a session of its own, as under systemd,

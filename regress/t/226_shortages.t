@@ -70,6 +70,7 @@ def readiness(server):
 
 
 def limited(server):
+    server.binary = os.path.join(t4test.BUILD_DIR, "t4-shared")  # only t4's own calls fail
     server.faults = NoMemory(server.directory)
     server.environment.update(server.faults.environment())
     return server

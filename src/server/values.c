@@ -39,9 +39,12 @@ name_matches(const char *patterns, const char *name)
         size_t n = strcspn(patterns, " ");
         char one[64];
 
-        snprintf(one, sizeof one, "%.*s", (int)n, patterns);
-        if (fnmatch(one, name, 0) == 0)
-            return true;
+        /* Every command tries thousands of pairs, and most differ in their first letter. */
+        if (*patterns == *name || strchr("*?[", *patterns) != nullptr) {
+            snprintf(one, sizeof one, "%.*s", (int)n, patterns);
+            if (fnmatch(one, name, 0) == 0)
+                return true;
+        }
         patterns += n + (patterns[n] == ' ');
     }
     return false;
