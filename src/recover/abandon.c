@@ -91,16 +91,6 @@ set_aside(struct recovery_plan *p, const struct found_database *d)
     return s;
 }
 
-void
-set_aside_rivals(struct recovery_plan *p)
-{
-    EACH_COPY (c, p->inventory)
-        EACH_DATABASE (d, c)
-            if (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&
-                best_directory(p, d->name) != NULL)
-                set_aside(p, d);
-}
-
 /* True if another directory has a branch that has taken this one's name since. */
 static bool
 has_later_namesake(const struct recovery_plan *p, const struct found_database *d)
@@ -123,41 +113,31 @@ has_later_namesake(const struct recovery_plan *p, const struct found_database *d
     return false;
 }
 
-static void
-unlist_branches(struct recovery_plan *p, const struct found_database *older)
+static bool
+descends_from_namesake(const struct recovery_plan *p, const struct found_database *d)
 {
-    const struct found_copy *c = older->copy;
-    struct plan_step *s;
-
-    step_stop(p, c);
-    s = step_add(
-        p, ACTION_CLEAR, c,
-        "Move the file " ENDPOINTS_KEY
-        " out of the data directory of %s. It lists an earlier branch called %s, "
-        "and a re-seed refuses two branches with one name.",
-        c->name, older->name);
-    s->place =
-        inventory_text(p->inventory, "%s/" ENDPOINTS_KEY, c->path != NULL ? c->path : "");
-    EACH_DATABASE (d, c)
-        if (d->name[0] != '\0' && !database_is_tenant(d) && d->has_state &&
-            standing_best(p->inventory, d) == d)
-            step_loses(s, NULL,
-                       inventory_text(p->inventory, "the writes to %s that only %s has",
-                                      d->name, c->name));
+    EACH_DATABASE (above, d->copy)
+        if ((above == d || database_descends_from(d, above)) &&
+            has_later_namesake(p, above))
+            return d->lineage != 0;
+    return false;
 }
 
-bool
-unlist_namesakes(struct recovery_plan *p)
+void
+set_aside_rivals(struct recovery_plan *p)
 {
-    size_t before = p->steps.len;
-
     EACH_COPY (c, p->inventory)
-        EACH_DATABASE (d, c)
-            if (is_primary_directory(p, c) && has_later_namesake(p, d)) {
-                unlist_branches(p, d);
-                break;
-            }
-    return p->steps.len > before;
+        EACH_DATABASE (d, c) {
+            bool is_superseded =
+                is_primary_directory(p, c) && descends_from_namesake(p, d);
+
+            if (is_superseded)
+                d->standing = STANDING_GIVEN_UP;
+            if (is_superseded ||
+                (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&
+                 best_directory(p, d->name) != NULL))
+                set_aside(p, d);
+        }
 }
 
 /* Such a server has read the log before the loss, and would drop those writes after a promotion. */

@@ -120,6 +120,7 @@ inventory_describe(struct inventory *i, struct found_copy *c,
     c->member_id = answer->member_id;
     c->peer_address = inventory_text(i, "%s", answer->peer_address);
     c->is_fleet = answer->is_fleet;
+    c->refuses_reseed = answer->obstacle[0] != '\0';
     c->is_built_in = own->built_in_store;
     c->is_branch_server = object_url_is_branch(own->store);
     c->site.role = answer->site_role <= SITE_FENCED ? answer->site_role : SITE_PRIMARY;

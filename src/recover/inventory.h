@@ -144,7 +144,8 @@ struct found_copy {
     char moved_from[LOCATION_BYTES];
     uint64_t member_id;
     bool is_running, is_branch_server, is_read_only;
-    bool has_seat; /* its server is going to run on it */
+    bool refuses_reseed; /* its running server says so */
+    bool has_seat;       /* its server is going to run on it */
     bool
         becomes_primary; /* it is the best that is left, although its site had another role */
 

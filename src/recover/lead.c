@@ -101,14 +101,10 @@ lock_names(const struct found_database *stored, const struct found_database *d)
 
     if (d->lineage != stored->lineage || d->is_diverged)
         return false;
-    /* A command knows the members' ids, but not their directories. */
     for (const struct lock_member *m = lock->member; m < lock->member + lock->n_members;
          m++)
         if (m->id == d->copy->member_id)
-            return lock_has_former_voters(lock) ||
-                   (lock_is_repaired(lock) && !lock_has_votes(lock)) ||
-                   (!d->is_copied &&
-                    cluster_same_directory(d->incarnation, m->incarnation));
+            return cluster_counts_log(m->incarnation, d->is_copied ? 0 : d->incarnation);
     /* A repair only guesses the holder.  And one with an earlier term has been rolled back. */
     if (lock->n_members > 0 || lock_is_repaired(lock) || d->is_copied ||
         lock->term > d->asked_term)
@@ -193,8 +189,7 @@ revision_to_pass(const struct recovery_plan *p, const struct found_database *sto
 static bool
 needs_last_leader(const struct lock_object *lock)
 {
-    return lock->rule == RULE_LOCAL && !lock_is_half_taken(lock) &&
-           (!lock->released || lock_is_repaired(lock));
+    return lock_needs_holders_disk(lock) && (!lock->released || lock_is_repaired(lock));
 }
 
 static bool

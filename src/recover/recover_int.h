@@ -174,8 +174,6 @@ void stop_abandoned(struct recovery_plan *p);
 void settle_old_site(struct recovery_plan *p);
 /* Before a re-seed, which would choose again among the branches and tenants of its directories. */
 void set_aside_rivals(struct recovery_plan *p);
-/* Also before a re-seed.  Returns true if it has added steps, which that must wait for. */
-bool unlist_namesakes(struct recovery_plan *p);
 void set_aside_fuller_standbys(struct recovery_plan *p);
 void remove_abandoned(struct recovery_plan *p);
 

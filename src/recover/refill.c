@@ -13,27 +13,15 @@
 #include "log/replication/replication.h"
 #include "recover/recover_int.h"
 
-/* A repair of the catalog also lets the servers open the tenants that were set back with it. */
+/* True if only a stopped disk has some writes.  After a repair, running servers might go on without them. */
 static bool
-stays_as_it_is(const struct found_database *stored, const struct found_database *held)
-{
-    return stored != NULL && stored->state == STATE_SOUND &&
-           (!database_is_tenant(stored) ||
-            (held->lock_counter <= stored->lock_counter &&
-             held->stored_index <= stored->summary.last_index));
-}
-
-/* True if a new lock would let the running servers go on without the writes of a stopped disk. */
-static bool
-may_strand_writes(const struct recovery_plan *p, bool force)
+may_strand_writes(const struct recovery_plan *p)
 {
     EACH_COPY (c, p->inventory)
         EACH_DATABASE (d, c) {
-            const struct found_database *stored = copy_find(p->primary, d->name);
-            bool is_elsewhere = database_contains(stored, d);
+            bool is_elsewhere = database_contains(copy_find(p->primary, d->name), d);
 
-            if (c->is_running || d != best_directory(p, d->name) ||
-                (!force && stays_as_it_is(stored, d)))
+            if (c->is_running || d != best_directory(p, d->name))
                 continue;
             EACH_COPY (other, p->inventory)
                 is_elsewhere |= other->is_running && is_primary_directory(p, other) &&
@@ -79,8 +67,7 @@ refill_repair(struct recovery_plan *p, const struct found_copy *store,
               const struct found_copy *from, bool force, const char *text)
 {
     /* The repair of a built-in store needs its directory's lock. */
-    bool stops =
-        store->is_built_in || (store == p->primary && may_strand_writes(p, force));
+    bool stops = store->is_built_in || (store == p->primary && may_strand_writes(p));
     struct plan_step *s;
 
     if (stops)
@@ -243,32 +230,20 @@ name_donors(struct recovery_plan *p, struct plan_step *s)
     buffer_free(&endpoints);
 }
 
-/*
- * A server fills another store only once it knows that its own is lost.  And without the store, a
- * leader that no member follows commits nothing, so its re-seed would wait in vain.
- */
+/* A store that can be read is replaced only under stopped servers, or those that have given it up. */
 static bool
-cannot_run_reseed(const struct recovery_plan *p, bool is_in_place)
+needs_stopped_servers(const struct recovery_plan *p, bool is_in_place)
 {
     const struct found_database *old = own_database(p->primary);
-    size_t n_running = 0, n_leaders = 0, n_followers = 0, n_unaware = 0, n_remote = 0;
 
-    EACH_COPY (c, p->inventory) {
-        if (!is_primary_directory(p, c) || !c->is_running)
-            continue;
-        n_running++;
-        n_leaders += own_database(c)->leads;
-        n_followers += own_database(c)->follows;
-        n_unaware += !own_database(c)->has_lost_store;
-        n_remote += c->path == NULL;
-    }
-    if (old != NULL && (is_in_place ? old->is_replaced : old->state == STATE_SOUND) &&
-        (is_in_place || !p->is_set_back || n_unaware > 0))
-        return true;
-    return n_leaders > 0 && n_running > n_leaders && n_followers + n_remote == 0;
+    EACH_COPY (c, p->inventory)
+        if (is_primary_directory(p, c) && c->is_running && old != nullptr &&
+            (is_in_place ? old->is_replaced
+                         : old->state == STATE_SOUND && !own_database(c)->has_lost_store))
+            return true;
+    return false;
 }
 
-/* A running server fills only a store that is lost, and a single one only while it leads. */
 static bool
 stop_donors(struct recovery_plan *p, bool stops_all)
 {
@@ -281,8 +256,7 @@ stop_donors(struct recovery_plan *p, bool stops_all)
             used != NULL && used->copy != p->primary && used->state == STATE_SOUND;
 
         if (!is_primary_directory(p, c) || !c->is_running ||
-            (!stops_all && !uses_other_store && !c->is_built_in &&
-             (c->n_servers > 0 || own_database(c)->leads)))
+            !(stops_all || uses_other_store || c->is_built_in || c->refuses_reseed))
             continue;
         step_stop(p, c);
         has_all_paths &= c->path != NULL;
@@ -339,8 +313,7 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
     struct plan_step *s;
 
     CHECK(own != NULL && (old != NULL || !is_in_place));
-    if (unlist_namesakes(p) ||
-        !stop_donors(p, as_primary || above > 0 || cannot_run_reseed(p, is_in_place)))
+    if (!stop_donors(p, as_primary || above > 0 || needs_stopped_servers(p, is_in_place)))
         return;
     set_aside_rivals(p);
     p->store_url = is_in_place ? p->primary->url : plan_new_store(p);

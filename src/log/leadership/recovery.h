@@ -62,4 +62,7 @@ t4_status recovery_survey(struct objectlog *chain, struct recovery *r,
 [[nodiscard]] t4_status recovery_give_up_damage(struct objectlog *chain,
                                                 struct recovery *r, struct error *error);
 
+/* True if acknowledged writes may be on the holder's disk only. */
+bool lock_needs_holders_disk(const struct lock_object *lock);
+
 #endif

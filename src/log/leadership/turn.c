@@ -29,6 +29,7 @@
 #include "base/log.h"
 #include "include/t4.h"
 #include "log/leadership/leadership_int.h"
+#include "log/leadership/recovery.h"
 #include "log/objectlog/hosted.h"
 
 #define LOOK_NS (SECOND / 4)
@@ -66,9 +67,8 @@ turn_is_ours(const struct leadership *l)
               term_is_repair_of(lock->term, l->memory.led_term))));
 }
 
-/* True if acknowledged writes may be on the holder's disk only. */
-static bool
-needs_holders_disk(const struct lock_object *lock)
+bool
+lock_needs_holders_disk(const struct lock_object *lock)
 {
     return lock->rule == RULE_LOCAL && !lock_is_half_taken(lock);
 }
@@ -161,9 +161,10 @@ judge(struct leadership *l, struct turn *t, bool *is_free, struct error *error)
     *is_free = false;
     if (lock->n_members > 0)
         return objectlog_refuse_members(l->chain, error);
-    *is_free = lock->released || turn_is_ours(l) || takes_over_now(l) ||
-               (!needs_holders_disk(lock) && lock->lease_ms == 0 && may_depose(l, t));
-    if (*is_free || needs_holders_disk(lock))
+    *is_free =
+        lock->released || turn_is_ours(l) || takes_over_now(l) ||
+        (!lock_needs_holders_disk(lock) && lock->lease_ms == 0 && may_depose(l, t));
+    if (*is_free || lock_needs_holders_disk(lock))
         return T4_OK;
     if (lock->counter != t->counter) {
         t->counter = lock->counter;
@@ -195,7 +196,7 @@ may_be_alive(const struct lock_object *lock, const struct turn *t)
 {
     if (t->counter != 0 && lock->counter != t->counter)
         return true;
-    return lock->rule == RULE_LOCAL ? needs_holders_disk(lock)
+    return lock->rule == RULE_LOCAL ? lock_needs_holders_disk(lock)
                                     : !lock->is_watched && lock->lease_ms == 0;
 }
 
@@ -300,7 +301,7 @@ turn_wait(struct leadership *l, struct error *error)
         if (in_use && l->options.yields)
             return refuse_in_use(l, error);
         /* A disk that went back may have started without the store, and would wait for itself. */
-        if (needs_holders_disk(objectlog_lock(l->chain)) &&
+        if (lock_needs_holders_disk(objectlog_lock(l->chain)) &&
             (!l->options.returns ||
              (kept_lock_is_wanted(l) &&
               objectlog_lock(l->chain)->holder == l->options.incarnation)))

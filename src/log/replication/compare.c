@@ -152,13 +152,12 @@ has_most_logs(const struct cluster *c, bool is_awaited)
     uint32_t logs = 0;
 
     for (uint32_t i = 0; i < c->o.nodes; i++) {
-        uint64_t listed = c->set.inc[i], inc = i == c->o.node ? c->inc : c->peer[i].inc;
+        uint64_t inc = i == c->o.node ? c->inc : c->peer[i].inc;
         bool has_lost =
             i == c->o.node ? c->o.lost_entries : c->peer[i].answer.lost_entries;
 
-        logs +=
-            (i == c->o.node || is_covered(c, i)) && !(has_lost && is_awaited) &&
-            (cluster_same_directory(listed, inc) || listed == cluster_stand_in(listed));
+        logs += (i == c->o.node || is_covered(c, i)) && !(has_lost && is_awaited) &&
+                cluster_counts_log(c->set.inc[i], inc);
     }
     return 2 * logs > cluster_set_count(&c->set);
 }

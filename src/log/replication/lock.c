@@ -262,9 +262,7 @@ consider_campaign(struct cluster *c)
 {
     const struct cluster_lock *l = &c->lock;
     bool object = cluster_set_is_empty(&l->set), vouches = is_member(c);
-    uint64_t listed = l->set.inc[c->o.node];
-    bool was_member =
-        cluster_same_directory(listed, c->inc) || listed == cluster_stand_in(listed);
+    bool was_member = cluster_counts_log(l->set.inc[c->o.node], c->inc);
     /* A later term that we did not promise is that of a copy of our directory. */
     bool own = cluster_same_directory(l->holder, c->inc) &&
                (l->term == c->promise || (object && l->term < c->first_term));

@@ -75,6 +75,14 @@ cluster_stand_in(uint64_t directory)
     return directory | UINT32_MAX;
 }
 
+/* True if the log of that incarnation counts for the member that a lock lists as `listed`. */
+static inline bool
+cluster_counts_log(uint64_t listed, uint64_t incarnation)
+{
+    return cluster_same_directory(listed, incarnation) ||
+           listed == cluster_stand_in(listed);
+}
+
 /* `t4 recover --alone` names every member like this: the operator has given up the silent ones. */
 #define CLUSTER_GIVEN_UP UINT64_MAX
 

@@ -61,9 +61,7 @@ explain_no_leader(const struct member *m, char *out, size_t size)
                  "that no other server runs on a copy of this data directory",
                  l->address);
     else if (l->n_members > 0 &&
-             !((lock_is_repaired(l) || lock_has_former_voters(l)) &&
-               m->machine.lock.set.inc[SELF] != 0) &&
-             !cluster_same_directory(m->machine.lock.set.inc[SELF], m->machine.inc))
+             !cluster_counts_log(m->machine.lock.set.inc[SELF], m->machine.inc))
         snprintf(
             out, size,
             "no contact with the %u members that have the newest writes (last leader: "

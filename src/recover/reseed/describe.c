@@ -63,6 +63,21 @@ has_built_in_store(const struct subject *s)
     return s->identity.memory.built_in || (s->node != NULL && !node_has_store(s->node));
 }
 
+const char *
+describe_obstacle(const struct subject *s)
+{
+    struct node_status status = {};
+
+    if (s->node == nullptr)
+        return nullptr;
+    if (!node_is_clustered(s->node) && !node_holds_term(s->node))
+        return "it does not lead";
+    /* Only a leader that has fenced the old chain can continue its term in a new one. */
+    node_status(s->node, &status);
+    return status.leadership.is_detached ? "it has run without its store since it started"
+                                         : nullptr;
+}
+
 struct last_failure {
     char *text;
     bool is_damage;
@@ -162,8 +177,11 @@ describe_server(const struct subject *own, struct buffer *out)
     T4__V1__ReseedResponse r = T4__V1__RESEED_RESPONSE__INIT;
     const struct donor *d = own->donor;
     char *moved = reseed_follow(d->env, d->options.data_dir, own->identity.memory.url);
+    const char *obstacle = describe_obstacle(own);
     struct site_object site;
 
+    if (obstacle != nullptr)
+        r.obstacle = (char *)(uintptr_t)obstacle;
     site_read_copy(d->env, d->options.data_dir, &site, &(struct error){0});
     r.member_id = own->identity.member_id;
     r.is_fleet = d->is_fleet;

@@ -137,6 +137,17 @@ open_target(struct donor *d, struct error *error)
     return status;
 }
 
+static t4_status
+check_server(const struct subject *s, struct error *error)
+{
+    const char *obstacle = describe_obstacle(s);
+
+    if (obstacle == nullptr)
+        return T4_OK;
+    error_set(error, T4_E_PRECONDITION, "%s", obstacle);
+    return error_hint(error, "stop that server, and name its directory with --data-dir");
+}
+
 /* Each run begins with the own database.  Older handles may refer to a deleted folder or key. */
 static t4_status
 choose_target(struct subject *own, struct error *error)
@@ -155,12 +166,12 @@ choose_target(struct subject *own, struct error *error)
         url = d->options.stores->next_store;
         d->plugins = d->options.stores->next;
     }
-    if (url == NULL || (own->node != NULL && !node_is_clustered(own->node) &&
-                        !node_holds_term(own->node))) {
-        error_set(error, T4_E_PRECONDITION, "%s",
-                  url == NULL ? "it uses the built-in store" : "it does not lead");
+    if (url == nullptr) {
+        error_set(error, T4_E_PRECONDITION, "it uses the built-in store");
         return error_hint(error, "stop it, and use --data-dir");
     }
+    if (check_server(own, error) != T4_OK)
+        return error->status;
     if (seal_check_copy(used, url, false, error) != T4_OK)
         return error_hint(error, "add --object-store-encryption-key-file");
     url_address(url, false, configured);
@@ -228,7 +239,7 @@ find_hosted(struct subject *s, struct branch_folder *folder, struct error *error
         fleet_leave(&s->use);
         s->node = NULL;
     }
-    return status;
+    return status == T4_OK ? check_server(s, error) : status;
 }
 
 static t4_status
@@ -515,29 +526,13 @@ fence(const struct subject *own, struct buffer *out)
     append_response(out, &r);
 }
 
-/* Only a leader that has fenced the old chain can continue its term in a new one. */
-static t4_status
-refuse_detached(const struct subject *s, struct error *error)
-{
-    struct node_status status = {0};
-
-    if (s->node != NULL)
-        node_status(s->node, &status);
-    if (!status.leadership.is_detached)
-        return T4_OK;
-    error_set(error, T4_E_PRECONDITION, "it has run without its store since it started");
-    return error_hint(error, "stop that server, and name its directory with --data-dir");
-}
-
 static t4_status
 carry_out(struct subject *s, T4__V1__ReseedResponse *r, struct buffer *out,
           struct error *error)
 {
     T4__V1__ReseedRequest__Step step = s->request->step;
-    t4_status status = refuse_detached(s, error);
+    t4_status status;
 
-    if (status != T4_OK)
-        return status;
     if (step == STEP(EXAMINE))
         return examine(s, out, error);
     if (step == STEP(LIST) && is_own(s))

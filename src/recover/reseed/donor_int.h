@@ -188,6 +188,8 @@ void list_servers(const struct subject *own, struct buffer *out);
 /* describe.c: also after copy_open() has failed.  r->eras points into *eras. */
 void describe_copy(const struct subject *s, const struct copy *c, struct buffer *eras,
                    T4__V1__ReseedResponse *r);
+/* Why the running server cannot take part in a re-seed, or NULL. */
+const char *describe_obstacle(const struct subject *s);
 t4_status describe_directory(struct donor *d, struct buffer *out, struct error *error);
 
 /* donor.c: replaces one of the stores that a stop cancels. */
