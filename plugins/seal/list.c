@@ -102,6 +102,10 @@ sift(struct listing *l, size_t first, uint32_t max)
         struct name name;
         t4_status status = name_reveal(l->store, l->call, e->name, &name);
 
+        if (status == T4_E_NOTFOUND) {
+            drop(l, i);
+            continue;
+        }
         if (status != T4_OK)
             return status;
         memmove(e->bytes, name.plain.data, name.plain.len);

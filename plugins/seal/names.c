@@ -191,20 +191,55 @@ translate_with(const uint8_t key[SECRET_BYTES], struct name *name, bool hides)
     return true;
 }
 
+struct key_test {
+    const uint8_t *key;
+    bool fits;
+};
+
+static t4_status
+note_fit(void *test, struct t4_slice stored, const struct t4_object_info *)
+{
+    struct key_test *t = test;
+    struct name name = {.plain = stored, .stored = stored};
+
+    t->fits |= has_hash(stored, WRAPPED_BYTES) && translate_with(t->key, &name, false);
+    return T4_OK;
+}
+
+/*
+ * A server with another key may still upload after the prefix was set back.  If the key fits the
+ * store's own runs, such a name is a stray one, and must not keep everybody from listing.
+ */
+static t4_status
+judge_misfit(struct t4_store *s, struct t4_call *call, const uint8_t key[SECRET_BYTES])
+{
+    struct key_test test = {.key = key};
+    t4_status status =
+        s->inner_ops->list(s->inner, call, TEXT("run/"), TEXT(""), 100, note_fit, &test);
+
+    if (test.fits)
+        return T4_E_NOTFOUND;
+    return status == T4_OK || status == T4_E_NOTFOUND ? key_is_lost(s, call) : status;
+}
+
 /* A repair of an emptied store makes a new key, which a running server must then use too. */
 static t4_status
 translate(struct t4_store *s, struct t4_call *call, struct name *name, bool hides)
 {
     uint8_t key[SECRET_BYTES];
-    bool good;
+    t4_status status = T4_OK;
 
     copy_key(s, key);
-    good = translate_with(key, name, hides);
-    if (!good && !hides && fetch_key(s, call, key) == T4_OK &&
-        (good = translate_with(key, name, false)))
+    if (translate_with(key, name, hides))
+        status = T4_OK;
+    else if (hides || fetch_key(s, call, key) != T4_OK)
+        status = key_is_lost(s, call);
+    else if (translate_with(key, name, false))
         keep_key(s, key, true);
+    else
+        status = judge_misfit(s, call, key);
     explicit_bzero(key, sizeof key);
-    return good ? T4_OK : key_is_lost(s, call);
+    return status;
 }
 
 t4_status

@@ -108,6 +108,7 @@ t4_status name_key_put_back(struct t4_store *s, struct t4_call *call,
 /* names.c.  NOTFOUND, unless `for_put`: no object can have this name yet. */
 t4_status name_hide(struct t4_store *s, struct t4_call *call, struct t4_slice plain,
                     bool for_put, struct name *out);
+/* NOTFOUND: another key has made that name. */
 t4_status name_reveal(struct t4_store *s, struct t4_call *call, struct t4_slice stored,
                       struct name *out);
 /* The length of the name up to and including "sst/" or "run/", or 0. */

@@ -112,6 +112,14 @@ def names():
                     key for key in keys if key.startswith(prefix) and key > after][:most]:
                 wrong.append((prefix, after, most))
         TAP.equal(wrong, [], "listings are in the order of the plain names")
+        with DirStore() as other:
+            tool(other).run("put any %s 5 1" % file)
+            stray, = Path(other.path).glob("sst+/*")
+            Path(store.path, "sst+", stray.name).write_bytes(stray.read_bytes())
+            sealed.run("list - - 99")
+            TAP.equal([line.split()[0] for line in sealed.listed], keys, "and leave out a file that another store's server has added")
+            Path(other.path, "seal+", "names").write_bytes(Path(store.path, "seal+", "names").read_bytes())
+            TAP.ok("seal/names" in tool(other).run("list - - 99"), "but they fail if the key of the names fits no run")
         Path(store.path, "seal+", "names").unlink()
         for command in ("get %s 0 end" % file, "put any %s 5 1" % file, "list sst/ - 9"):
             said = tool(store).run(command)
