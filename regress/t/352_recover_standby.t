@@ -1510,4 +1510,38 @@ def format_is_lost_with_lock(d):
     yield d.operator.is_well(30) is None, "so the standby copies again"
 
 
+@case("lock", standby=True, hosted="fleet")
+def old_disk_before_first_copy(d):
+    east, west = d.world.sites
+    machine = east.machines[0]
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    west.kill()
+    slots, = Path(path_of(west.store)).glob("db/blue.*/wal+")
+    before = set(slots.iterdir())
+    d.must("a write", lambda: serves(d, machine, "blue"))
+    machine.stop()
+    east.cut_off()
+    west.start()
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force")
+    d.note_promotion(east)
+    d.world.primary = west
+    d.must("the promotion", lambda: serves(d, west.machines[0], "blue"))
+    west.kill()
+    east.reconnect()
+    old, east.store, east.standby_of = east.store, east.new_store(), west.store
+    d.world.t4("standby", "rejoin", "--object-store=" + old, "--data-dir=" + machine.disk.path, "--to=" + east.store, "--standby-of=" + west.store)
+    later = {path: path.read_bytes() for path in set(slots.iterdir()) - before}
+    for path in later:  # the copy stops before the promotion
+        path.unlink()
+    machine.start()
+    d.must("its verdict", lambda: d.ledger.read(machine, "blue") or "has not reached" in machine.last_log())
+    yield not d.ledger.read(machine, "blue"), "an old disk serves nothing until the new copy shows whether its writes were kept"
+    for path, segment in later.items():
+        path.write_bytes(segment)
+    west.start()
+    d.must("the primary", lambda: serves(d, west.machines[0], "blue"))
+    state = d.ledger.read(west.machines[0], "blue")
+    yield any(d.ledger.read(machine, "blue") == state for _ in t4test.polls(60)), "and then it follows", machine.last_log()
+
+
 run_cases("61510:promote,recover-without-disks,roll-back-disk,set-back-bucket,empty-bucket,return-old-disks")  # the roles swap back

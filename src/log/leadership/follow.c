@@ -6,6 +6,33 @@
 #include "log/leadership/leadership_int.h"
 
 static t4_status
+skip_entry(void *, uint64_t, struct t4_slice, const struct segment *, struct error *)
+{
+    return T4_OK;
+}
+
+/*
+ * A former primary has applied entry 9, and a promotion has gone on from entry 5.  While its new
+ * store has only been filled up to entry 4, the directory would seem to be merely ahead.
+ */
+static t4_status
+await_first_copy(struct leadership *l, struct error *error)
+{
+    struct objectlog_tail tail;
+    t4_status status;
+
+    if (l->applied == 0 || strcmp(l->memory.url, object_url(l->options.store)) == 0)
+        return T4_OK;
+    objectlog_begin_at(l->chain, &objectlog_manifest(l->chain)->newest.place);
+    status = objectlog_read(l->chain, skip_entry, nullptr, &tail, error);
+    if (status == T4_OK && tail.last_index < l->applied && tail.term <= l->recovered_term)
+        return error_set(error, T4_E_UNAVAILABLE,
+                         "the copy in %s has not reached the state of this directory yet",
+                         object_url(l->options.store));
+    return status == T4_E_CORRUPT ? T4_OK : status; /* the join deals with damage */
+}
+
+static t4_status
 join_anew(struct leadership *l, struct leadership_acquired *a, struct error *error)
 {
     t4_status status = acquire_open(l, error);
@@ -13,8 +40,10 @@ join_anew(struct leadership *l, struct leadership_acquired *a, struct error *err
     if (status == T4_OK && l->found != OBJECTLOG_COMPLETE)
         status = error_set(error, T4_E_UNAVAILABLE, "the copy in %s is incomplete",
                            object_url(l->options.store));
-    l->memory.lock_counter =
-        0; /* a copier makes a lost lock anew, and nothing rests on it */
+    if (status == T4_OK && l->ids.lineage == objectlog_lock(l->chain)->lineage)
+        status = await_first_copy(l, error);
+    /* A copier makes a lost lock anew, and nothing rests on it. */
+    l->memory.lock_counter = 0;
     if (status == T4_OK)
         status = acquire_check_store(l, error);
     if (status == T4_OK)

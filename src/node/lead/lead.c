@@ -902,15 +902,28 @@ give_log(struct lead *l, const struct recovered *r)
     return leadership_set_log(leadership, l->core->wal, &r->log, !r->log_was_short);
 }
 
+/* Until the copy has caught up, nothing shows whether a promotion has given up its writes. */
+static bool
+is_new_to_standby(const struct core *c)
+{
+    struct leadership_recollection memory;
+
+    return c->options.standby != nullptr &&
+           leadership_recall(c->options.env, c->data_dir, &memory, nullptr) == T4_OK &&
+           memory.url[0] != '\0' && strcmp(memory.url, object_url(c->options.store)) != 0;
+}
+
 t4_status
 lead_start(struct lead *l, const struct recovered *r, struct error *error)
 {
     struct leadership *leadership = l->core->leadership;
     struct error why = {0};
+    bool is_unproven = is_new_to_standby(l->core);
     /* Reads of an older state are harmless, but not with an older set of permissions. */
     bool needs_store = l->was_fresh || r->needs_base || r->log_was_healed ||
                        r->accounts_in_doubt || r->history_in_doubt ||
-                       l->core->awaits_fork;
+                       l->core->awaits_fork ||
+                       (is_unproven && l->core->options.guest == nullptr);
     uint64_t wait_ns = needs_store ? UINT64_MAX / 4 : l->core->options.store_grace_ns;
 
     if (r->accounts_in_doubt)
@@ -935,6 +948,9 @@ lead_start(struct lead *l, const struct recovered *r, struct error *error)
     case LEADERSHIP_FOLLOWING:
     case LEADERSHIP_LEADING: return T4_OK;
     case LEADERSHIP_SEEKING:
+        if (is_unproven) /* a later request opens the hosted database again */
+            return error_set(error, T4_E_UNAVAILABLE,
+                             "this standby has not copied it yet");
         LOG_WARN("serving what is known to be committed until this server leads: "
                  "serializable reads and watches only",
                  "waiting_for",
