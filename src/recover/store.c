@@ -29,7 +29,7 @@
 #include "sites/standby/standby.h"
 #include "tools/backup/backup.h"
 
-#define READERS 64u
+#define READERS 160u /* databases at a time; each reads a few slots ahead */
 #define PATIENCE_NS                                                                      \
     (10 * SECOND) /* for one request; a lost store must not hold up the rest */
 

@@ -171,6 +171,7 @@ take_file(void *arg, struct fetched *f, struct error *error)
     name->facts = facts_of(&c->index, file);
     name->bad = f->status != T4_OK;
     if (!name->bad) {
+        team_note_intact(c->v, file, name->facts);
         c->records += file->info.records;
         c->v->result->files += fresh;
         return T4_OK;
@@ -258,6 +259,9 @@ choose_files(struct run_check *c)
 
         if (name != NULL && name->bad)
             c->known->verdict = BAD; /* it was reported */
+        else if (team_found_intact(c->v, file, facts_of(&c->index, file)))
+            name_set_put(&c->v->files, file->info.sha256, file->term, file->index,
+                         &(bool){});
         else if (name == NULL || name->facts != facts_of(&c->index, file))
             c->todo[n++] = i;
     }
@@ -276,6 +280,10 @@ check_files(struct run_check *c, struct error *error)
 
     c->todo = mem_alloc((c->index.n + 1) * sizeof *c->todo);
     plan.n = choose_files(c);
+    if (plan.n > 0 && !c->v->is_large) { /* others may read them while we wait */
+        team_announce(c->v, c->known->bytes);
+        plan.n = choose_files(c);
+    }
     status = fetch_all(c->v, &plan, error);
     mem_free(c->todo);
     return status;

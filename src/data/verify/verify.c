@@ -476,6 +476,7 @@ run(struct verify *v, struct error *error)
         status = check_registry(v, error);
     if (status != T4_OK)
         return status;
+    team_announce(v, v->listing.bytes);
     if (v->options->one_checkpoint)
         status = find_revision(v, error);
     return status == T4_OK ? check_everything(v, error) : status;
@@ -499,6 +500,7 @@ verify_store(const struct verify_options *options, struct verify_result *result,
                  : error_set(error, T4_E_INVALID,
                              "the number of requests at once must be 1 to %d",
                              VERIFY_PARALLEL_MAX);
+    team_leave(v);
     listing_free(&v->listing);
     mem_free(v->kept);
     mem_free(v->run);

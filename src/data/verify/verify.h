@@ -22,11 +22,20 @@
 #include "base/env/env.h"
 #include "plugin/object/object.h"
 
+/*
+ * For the runs that check many databases side by side.  A file that branches share is read once,
+ * and few large databases are read at a time, which bounds the memory.
+ */
+struct verify_team *verify_team_new(void);
+void verify_team_free(struct verify_team *t);
+
 struct verify_options {
     struct env *env;
     struct object_store *store; /* belongs to the caller */
     uint64_t timeout_ns;        /* of one request; 0: the default of object.h */
     uint32_t parallel;          /* requests at once, 1 to VERIFY_PARALLEL_MAX */
+    struct verify_team *team;   /* or NULL */
+    uint64_t family;            /* in a team: the same for main and its branches only */
     bool deep;
     /* deep: only from the checkpoint of this revision to the next one. */
     bool one_checkpoint;

@@ -9,6 +9,7 @@
  * chain.c        the rules of the chain, object by object
  * log_walk.c     the chain from place to place, through archives and raw slots
  * log_check.c    the whole chain, and what other objects say about it
+ * team.c         what runs side by side share
  * replay.c       deep: from checkpoint to checkpoint along the log
  * spill.c        deep: the log, sorted in temporary files
  *
@@ -48,6 +49,16 @@ struct name *name_set_put(struct hash_table *s, const uint8_t sha256[SHA256_BYTE
                           uint64_t term, uint64_t index, bool *fresh);
 struct name *name_set_find(const struct hash_table *s, const uint8_t sha256[SHA256_BYTES],
                            uint64_t term, uint64_t index);
+
+/* --- team.c: without a team, these do nothing --------------------------------------- */
+
+struct verify;
+/* Call it before reading so many bytes.  It may wait for other runs to end. */
+void team_announce(struct verify *v, uint64_t bytes);
+void team_leave(struct verify *v);
+/* `facts` is as in struct name. */
+void team_note_intact(struct verify *v, const struct run_sst *file, uint64_t facts);
+bool team_found_intact(struct verify *v, const struct run_sst *file, uint64_t facts);
 
 /* --- what the store holds ----------------------------------------------------------- */
 
@@ -124,6 +135,7 @@ struct verify {
     bool has_branches; /* or is one */
     bool has_aside;    /* history that a lost object has cut off */
     bool is_empty;     /* the store has no object at all */
+    bool is_large;     /* and has its team's leave to go on */
 
     struct kept *kept; /* as in manifest.checkpoint */
     struct known_run *run;

@@ -199,8 +199,10 @@ look_ahead(struct objectlog *c, uint64_t slot, unsigned met)
 
     if (c->term != 0 && last > c->fence_slot)
         last = c->fence_slot;
-    if (c->term == 0 && met < 2)
+    if (c->term == 0 && (met < 2 || slot == c->listed_to))
         return;
+    if (slot < c->listed_to && last > c->listed_to)
+        last = c->listed_to;
     if (c->ahead_to <= slot)
         c->ahead_to = slot;
     else if (c->ahead_to > slot + READ_AHEAD / 2)

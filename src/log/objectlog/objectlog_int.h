@@ -89,7 +89,8 @@ struct objectlog {
     enum log_end
         broken; /* why the last read has failed; END_TRUE: not because of the log */
     uint64_t failed_slot;
-    uint64_t ahead_to; /* slots below this are already being fetched */
+    uint64_t ahead_to;  /* slots below this are already being fetched */
+    uint64_t listed_to; /* a listing has shown no slot from here on; 0: unknown */
     /* No object of a lower term can reach this slot or a later one. */
     uint64_t settled;
     bool positioned;          /* objectlog_read() has come to the fence */

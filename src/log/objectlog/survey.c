@@ -541,8 +541,10 @@ survey_log(struct objectlog *c, objectlog_entry_fn *fn, void *arg, struct log_su
         c->leader.cluster_id = c->manifest.cluster_id;
         c->leader.lineage = c->manifest.lineage;
     }
+    c->listed_to = s->last + 1;
     if (status == T4_OK)
         status = survey_read(c, &from, fn, arg, s, error);
+    c->listed_to = 0;
     if (status != T4_OK && !log_is_broken(s))
         return status;
     status = describe_end(c, s, UINT64_MAX, &s->rest, &why);

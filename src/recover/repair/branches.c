@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/usage/workers.h"
 #include "plugin/object/parent.h"
 #include "recover/repair/repair_int.h"
 
@@ -12,6 +13,14 @@ struct parent {
     struct registry *registry;
     bool is_trusted, is_changed;
     struct buffer checkpoints; /* struct found_checkpoint, once one is needed */
+    struct buffer children;    /* struct child */
+};
+
+struct child {
+    struct branch_folder folder;
+    struct stored inherits;
+    char name[BRANCH_WORD_BYTES]; /* if that object is intact */
+    struct error error;
 };
 
 /* A reseeded branch inherits no file, and its log begins at a multiple of 2^32. */
@@ -172,26 +181,39 @@ write_inherits(struct parent *p, struct repair *child, const struct branch_line 
                         "made anew from the registry and the first checkpoint", error);
 }
 
-static t4_status
-check_child(struct parent *p, struct branch_folder folder, struct error *error)
+static void
+read_child(void *parent, size_t i)
 {
-    struct repair *child = repair_new(p->r->run, p->r->store, folder);
-    const struct branch_line *line = registry_find(p->registry, folder.id);
-    struct ancestry a = {0};
-    struct stored at;
-    t4_status status = repair_read(child, INHERITS_KEY, BRANCH_OBJECT_MAX, &at, error);
+    const struct parent *p = parent;
+    struct child *c = (struct child *)(void *)p->children.data + i;
+    struct repair *r = repair_new(p->r->run, p->r->store, c->folder);
+    struct ancestry a = {};
 
-    if (status == T4_OK)
-        status = repair_judge(child, &at, ancestry_decode(buffer_slice(&child->text), &a),
-                              error);
-    if (status == T4_OK && (line == NULL || line->state == BRANCH_MAKING))
-        status = add_line(p, child,
-                          at.state == STORED_INTACT ? a.step[a.n - 1].name : NULL, error);
-    line = registry_find(p->registry, folder.id);
-    if (status == T4_OK && at.state != STORED_INTACT && line != NULL &&
-        branch_is_ready(line))
-        status = write_inherits(p, child, line, &at, error);
+    if (repair_read(r, INHERITS_KEY, BRANCH_OBJECT_MAX, &c->inherits, &c->error) ==
+            T4_OK &&
+        repair_judge(r, &c->inherits, ancestry_decode(buffer_slice(&r->text), &a),
+                     &c->error) == T4_OK) {
+        c->error.status = T4_OK;
+        if (c->inherits.state == STORED_INTACT)
+            snprintf(c->name, sizeof c->name, "%s", a.step[a.n - 1].name);
+    }
     ancestry_free(&a);
+    repair_free(r);
+}
+
+static t4_status
+check_child(struct parent *p, const struct child *c, struct error *error)
+{
+    struct repair *child = repair_new(p->r->run, p->r->store, c->folder);
+    const struct branch_line *line = registry_find(p->registry, c->folder.id);
+    bool is_intact = c->inherits.state == STORED_INTACT;
+    t4_status status = c->error.status != T4_OK ? (*error = c->error).status : T4_OK;
+
+    if (status == T4_OK && (line == NULL || line->state == BRANCH_MAKING))
+        status = add_line(p, child, is_intact ? c->name : NULL, error);
+    line = registry_find(p->registry, c->folder.id);
+    if (status == T4_OK && !is_intact && line != NULL && branch_is_ready(line))
+        status = write_inherits(p, child, line, &c->inherits, error);
     repair_free(child);
     return status;
 }
@@ -221,6 +243,7 @@ repair_registry(struct repair *r, const struct buffer *folders, struct registry 
     struct env *env = r->options->env;
     const struct object_parent *outside = NULL;
     const struct branch_folder *folder;
+    const struct child *child;
     struct stored at;
     t4_status status = repair_read(r, REGISTRY_KEY, BRANCH_OBJECT_MAX, &at, error);
 
@@ -240,7 +263,13 @@ repair_registry(struct repair *r, const struct buffer *folders, struct registry 
             keep_first(&p, outside != NULL ? ancestry_id(&outside->ancestry) : id, error);
     EACH (folder, *folders)
         if (status == T4_OK && folder->parent == id)
-            status = check_child(&p, *folder, error);
+            buffer_append(&p.children, &(struct child){.folder = *folder}, sizeof *child);
+    workers_each("t4-repair", r->is_hosted ? repair_requests(r) : REPAIR_AT_ONCE,
+                 p.children.len / sizeof *child, read_child, &p);
+    EACH (child, p.children)
+        if (status == T4_OK)
+            status = check_child(&p, child, error);
+    buffer_free(&p.children);
     buffer_free(&p.checkpoints);
     if (status != T4_OK || !p.is_changed)
         return status;

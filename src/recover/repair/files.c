@@ -10,7 +10,6 @@
 #include "recover/repair/repair_int.h"
 
 #define FAULTS_MAX 10000u
-#define VERIFY_PARALLEL 8u
 
 static void
 note_fault(void *arg, const char *object, const char *what)
@@ -43,7 +42,9 @@ repair_find_faults(struct repair *r, struct error *error)
         &(struct verify_options){.env = r->options->env,
                                  .store = r->store,
                                  .timeout_ns = r->options->set->lead.timeout_ns,
-                                 .parallel = VERIFY_PARALLEL,
+                                 .parallel = repair_requests(r),
+                                 .team = r->run->team,
+                                 .family = r->family,
                                  .arg = r,
                                  .bad = note_fault,
                                  .unused = note_unused},

@@ -16,6 +16,7 @@ repair_new(struct repair_run *run, struct object_store *store,
 
     r->run = run;
     r->options = run->options;
+    r->family = hash_bytes(0, object_url(store), strlen(object_url(store)));
     r->store = object_view(store, folder);
     r->log = objectlog_new(
         &(struct objectlog_options){.env = r->options->env,

@@ -7,6 +7,7 @@
 #include "base/units.h"
 #include "base/usage/workers.h"
 #include "data/history/history.h"
+#include "data/verify/verify.h"
 #include "fleet/catalog/catalog.h"
 #include "fleet/catalog/record.h"
 #include "format/entry.h"
@@ -16,7 +17,6 @@
 #include "recover/repair/repair_int.h"
 
 #define ATTEMPTS 5u /* against other writers */
-#define AT_ONCE 32u /* tenants, or branches of one depth; each may have 8 connections */
 
 /* Main and its branches. */
 struct family {
@@ -270,7 +270,7 @@ repair_family(struct family *f)
         f->level = f->queue;
         f->queue = (struct buffer){0};
         /* A fleet's tenants already run side by side. */
-        workers_each("t4-repair", f->claim != NULL ? 2 : AT_ONCE,
+        workers_each("t4-repair", f->claim != NULL ? 2 : REPAIR_AT_ONCE,
                      f->level.len / sizeof folder, visit_folder, f);
         if (is_first && f->run->only_releases)
             buffer_append_slice(&f->queue, buffer_slice(&f->folders));
@@ -374,7 +374,7 @@ repair_fleet(struct family *catalog)
             run->options->dry_run && run->result->changes > 0 ? REPAIR_NOTE : REPAIR_LOSS,
             "the databases were not checked, because the catalog cannot be read: %s",
             error.message);
-    workers_each("t4-repair", AT_ONCE, run->records.n, visit_record, catalog);
+    workers_each("t4-repair", REPAIR_AT_ONCE, run->records.n, visit_record, catalog);
     repair_free(r);
 }
 
@@ -533,7 +533,7 @@ t4_status
 repair_store(const struct repair_options *o, struct object_store *store,
              struct repair_result *out, struct error *error)
 {
-    struct repair_run run = {.options = o, .result = out};
+    struct repair_run run = {.options = o, .result = out, .team = verify_team_new()};
     t4_status status;
 
     *out = (struct repair_result){0};
@@ -546,6 +546,7 @@ repair_store(const struct repair_options *o, struct object_store *store,
         run.only_releases = true;
         status = repair_all(&run, store, error);
     }
+    verify_team_free(run.team);
     mutex_destroy(&run.lock);
     buffer_free(&run.unreleased);
     stored_records_free(&run.records);

@@ -24,10 +24,14 @@ struct lock_seen {
     bool has_losses;
 };
 
+/* Tenants, or branches of one depth. */
+constexpr uint32_t REPAIR_AT_ONCE = 160;
+
 /* One run of the command. */
 struct repair_run {
     const struct repair_options *options;
     struct repair_result *result;
+    struct verify_team *team;
     struct stored_records records; /* of a catalog */
     struct mutex lock;             /* also for `tell`, and for the lists of a family */
     struct buffer unreleased; /* [lock] struct lock_seen: they wait for a lease to end */
@@ -45,6 +49,7 @@ struct repair {
     struct buffer text; /* the object that was read last */
     bool force, is_hosted, has_losses;
     uint64_t changes;
+    uint64_t family;            /* tells main and its branches from other tenants */
     struct server_list servers; /* of its cluster */
 
     struct cluster_object ids;
@@ -55,6 +60,13 @@ struct repair {
 
     struct buffer faults; /* struct fault */
 };
+
+/* At once.  A hosted database may be one of REPAIR_AT_ONCE. */
+static inline uint32_t
+repair_requests(const struct repair *r)
+{
+    return r->is_hosted ? 6 : 32;
+}
 
 /* What verify has reported. */
 struct fault {
