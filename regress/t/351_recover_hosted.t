@@ -314,8 +314,9 @@ def survivor_and_namesake(d):
     done = d.world.t4("recover", "--object-store=" + east.store, "--alone", "--take-over-now")
     yield done.returncode == 0, "a damaged slot before intact ones does not stop --alone", done
     empty(path_of(east.store))
-    yield follows_plan(d) and commands(follows_plan(d) or {"steps": []}) == [("run", "store", "reseed")], \
-        "an earlier branch of the same name does not stop a re-seed"
+    yield commands(follows_plan(d) or {"steps": []}) == [("run", "store", "reseed")], "an earlier branch of the same name does not stop a re-seed"
+    east.start()
+    yield serves(d, first, "preview"), "which saves the later one"
 
 
 @case("asynchronous", hosted="fleet")

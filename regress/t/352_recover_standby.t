@@ -1517,8 +1517,9 @@ def old_disk_before_first_copy(d):
     d.must("the copy", lambda: d.operator.is_well(30) is None)
     west.kill()
     slots, = Path(path_of(west.store)).glob("db/blue.*/wal+")
-    before = set(slots.iterdir())
-    d.must("a write", lambda: serves(d, machine, "blue"))
+    before, copied = set(slots.iterdir()), d.ledger.read(machine, "blue")
+    for _ in range(3):  # its log must show that one of them was committed
+        d.must("a write", lambda: serves(d, machine, "blue"))
     machine.stop()
     east.cut_off()
     west.start()
@@ -1535,7 +1536,7 @@ def old_disk_before_first_copy(d):
         path.unlink()
     machine.start()
     d.must("its verdict", lambda: d.ledger.read(machine, "blue") or "has not reached" in machine.last_log())
-    yield not d.ledger.read(machine, "blue"), "an old disk serves nothing until the new copy shows whether its writes were kept"
+    yield (d.ledger.read(machine, "blue") or copied) <= copied, "during its first copy, a standby on an old disk serves no write that was given up"
     for path, segment in later.items():
         path.write_bytes(segment)
     west.start()

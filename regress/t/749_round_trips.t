@@ -85,6 +85,10 @@ with storetest.DirStore() as store, storetest.server(store) as server:
         rest.post("/branches", {"name": "b%02d" % i})
     locks = newest(store, "branches/*/leader-lock")
     check_command(store, "gc --dry-run", "branches", locks)
+    before = len(store.requests())
+    check_command(store, "store repair --dry-run", "the branches' ancestry", sorted(newest(store, "branches/*/inherits")))
+    files = [line for line in store.requests()[before:] if line.startswith("get sst/")]
+    tap.ok(0 < len(files) == len(set(files)), "and reads a file that they share once", files)
     for i in range(MANY):
         rest.post("/branches", {"name": "child", "from": "b%02d" % i})
     names = [name % i for i in range(MANY) for name in ("b%02d", "b%02d/child")]
