@@ -8,6 +8,7 @@ import glob
 import os
 import re
 import sys
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
@@ -19,10 +20,17 @@ from operations import fill_archive, ruin_archive  # noqa: E402
 from sites import path_of  # noqa: E402
 
 
+def await_listing(d, archive):
+    """A server puts an archive first, and then names it in the manifest."""
+    manifest, last = Path(archive).parent.parent / "manifest+/latest", int(archive.rpartition("-")[2])
+    d.must("the manifest", lambda: int(re.search(rb"floor-slot (\d+)", manifest.read_bytes())[1]) > last)
+    return archive
+
+
 def lose_second_archive(d, site, database="", keeps_slots=False):
     """Returns the revision of the last write. The site has no disk left."""
     assert fill_archive(d, site, database)
-    archive = fill_archive(d, site, database)
+    archive = await_listing(d, fill_archive(d, site, database))
     state = d.ledger.write(d.world.primary.machines[0], database, durable=True)
     d.must("the copy", lambda: (d.ledger.read(site.machines[0], database) or set()) >= state)
     d.world.primary.kill()
@@ -81,7 +89,7 @@ def catalog(d):
     archives = path_of(east.store) + "/catalog/log+/*"
     d.must("two archives", lambda: all(d.admin("put", "key", "value", "--database=catalog") for _ in range(8)) and len(glob.glob(archives)) > 1)
     d.ledger.write(east.machines[0], "blue", durable=True)
-    ruin_archive(d, east, max(glob.glob(archives)))
+    ruin_archive(d, east, await_listing(d, max(glob.glob(archives))))
     east.machines[0].swap_disk()
     d.world.shelf.clear()
     yield first_command_works(d, east.store, "--take-over-now") and not failed_checks(d), "the catalog continues from before the damage"
@@ -95,7 +103,7 @@ def catalog_without_readable_part(d):
     archives = path_of(east.store) + "/catalog/log+/*"
     d.must("an archive", lambda: d.admin("put", "key", "value", "--database=catalog") and glob.glob(archives))
     d.ledger.write(east.machines[0], "blue", durable=True)
-    ruin_archive(d, east, max(glob.glob(archives)))
+    ruin_archive(d, east, await_listing(d, max(glob.glob(archives))))
     said = d.world.t4("recover", east.store).stdout
     folder, = glob.glob("blue.*", root_dir=path_of(east.store) + "/db")
     words = re.search(r"t4 (restore --from=.*) --into=URL", said)[1].replace("FOLDER", folder).split()
