@@ -25,6 +25,7 @@ struct listing {
     struct t4_slice prefix, after;
     struct entry **entry;
     size_t n, room;
+    struct stored_key key;
     struct t4_slice last; /* the stored name after which the next page begins */
     uint8_t last_bytes[NAME_BYTES];
 };
@@ -100,12 +101,8 @@ sift(struct listing *l, size_t first, uint32_t max)
     for (size_t i = l->n; i-- > first;) {
         struct entry *e = l->entry[i];
         struct name name;
-        t4_status status = name_reveal(l->store, l->call, e->name, &name);
+        t4_status status = name_reveal(l->store, l->call, e->name, &l->key, &name);
 
-        if (status == T4_E_NOTFOUND) {
-            drop(l, i);
-            continue;
-        }
         if (status != T4_OK)
             return status;
         memmove(e->bytes, name.plain.data, name.plain.len);
@@ -152,5 +149,6 @@ seal_list(struct t4_store *s, struct t4_call *call, struct t4_slice prefix,
         s->host->free(s->host, l.entry[i]);
     }
     s->host->free(s->host, l.entry);
+    explicit_bzero(&l.key, sizeof l.key);
     return status;
 }

@@ -191,74 +191,53 @@ translate_with(const uint8_t key[SECRET_BYTES], struct name *name, bool hides)
     return true;
 }
 
-struct key_test {
-    const uint8_t *key;
-    bool fits;
-};
-
-static t4_status
-note_fit(void *test, struct t4_slice stored, const struct t4_object_info *)
-{
-    struct key_test *t = test;
-    struct name name = {.plain = stored, .stored = stored};
-
-    t->fits |= has_hash(stored, WRAPPED_BYTES) && translate_with(t->key, &name, false);
-    return T4_OK;
-}
-
 /*
- * A server with another key may still upload after the prefix was set back.  If the key fits the
- * store's own runs, such a name is a stray one, and must not keep everybody from listing.
+ * A repair of an emptied store makes a new key, which a running server must then use too.  But a
+ * server with an old key may also upload after its prefix was replaced.  Such a file keeps its
+ * stored name, so it counts as an unknown object, and does not stop every listing.
  */
 static t4_status
-judge_misfit(struct t4_store *s, struct t4_call *call, const uint8_t key[SECRET_BYTES])
-{
-    struct key_test test = {.key = key};
-    t4_status status =
-        s->inner_ops->list(s->inner, call, TEXT("run/"), TEXT(""), 100, note_fit, &test);
-
-    if (test.fits)
-        return T4_E_NOTFOUND;
-    return status == T4_OK || status == T4_E_NOTFOUND ? key_is_lost(s, call) : status;
-}
-
-/* A repair of an emptied store makes a new key, which a running server must then use too. */
-static t4_status
-translate(struct t4_store *s, struct t4_call *call, struct name *name, bool hides)
+reveal(struct t4_store *s, struct t4_call *call, struct name *name,
+       struct stored_key *stored_key)
 {
     uint8_t key[SECRET_BYTES];
     t4_status status = T4_OK;
 
     copy_key(s, key);
-    if (translate_with(key, name, hides))
-        status = T4_OK;
-    else if (hides || fetch_key(s, call, key) != T4_OK)
-        status = key_is_lost(s, call);
-    else if (translate_with(key, name, false))
-        keep_key(s, key, true);
-    else
-        status = judge_misfit(s, call, key);
+    if (!translate_with(key, name, false)) {
+        if (!stored_key->is_fetched)
+            status = fetch_key(s, call, stored_key->bytes);
+        stored_key->is_fetched = status == T4_OK;
+        if (status == T4_OK && translate_with(stored_key->bytes, name, false))
+            keep_key(s, stored_key->bytes, true);
+    }
     explicit_bzero(key, sizeof key);
-    return status;
+    return status == T4_E_NOTFOUND ? key_is_lost(s, call) : status;
 }
 
 t4_status
 name_hide(struct t4_store *s, struct t4_call *call, struct t4_slice plain, bool for_put,
           struct name *out)
 {
+    uint8_t key[SECRET_BYTES];
     t4_status status =
         keyring_await(s->keyring, call); /* all calls but listings begin here */
 
     out->plain = out->stored = plain;
     if (status != T4_OK || !has_hash(plain, HASH_BYTES))
         return status;
-    status = need_key(s, call, for_put);
-    return status == T4_OK ? translate(s, call, out, true) : status;
+    if ((status = need_key(s, call, for_put)) != T4_OK)
+        return status;
+    copy_key(s, key);
+    if (!translate_with(key, out, true))
+        status = T4_E_NOMEM;
+    explicit_bzero(key, sizeof key);
+    return status;
 }
 
 t4_status
 name_reveal(struct t4_store *s, struct t4_call *call, struct t4_slice stored,
-            struct name *out)
+            struct stored_key *stored_key, struct name *out)
 {
     t4_status status;
 
@@ -268,5 +247,5 @@ name_reveal(struct t4_store *s, struct t4_call *call, struct t4_slice stored,
     status = need_key(s, call, false);
     if (status == T4_E_NOTFOUND)
         return key_is_lost(s, call);
-    return status == T4_OK ? translate(s, call, out, false) : status;
+    return status == T4_OK ? reveal(s, call, out, stored_key) : status;
 }

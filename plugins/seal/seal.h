@@ -108,9 +108,14 @@ t4_status name_key_put_back(struct t4_store *s, struct t4_call *call,
 /* names.c.  NOTFOUND, unless `for_put`: no object can have this name yet. */
 t4_status name_hide(struct t4_store *s, struct t4_call *call, struct t4_slice plain,
                     bool for_put, struct name *out);
-/* NOTFOUND: another key has made that name. */
+/* The key of the names as the store has it now.  A listing fetches it once at most. */
+struct stored_key {
+    bool is_fetched;
+    uint8_t bytes[SECRET_BYTES];
+};
+/* A name that another key has made stays as it is. */
 t4_status name_reveal(struct t4_store *s, struct t4_call *call, struct t4_slice stored,
-                      struct name *out);
+                      struct stored_key *stored_key, struct name *out);
 /* The length of the name up to and including "sst/" or "run/", or 0. */
 size_t name_hashed_folder(struct t4_slice name);
 

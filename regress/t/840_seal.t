@@ -117,9 +117,7 @@ def names():
             stray, = Path(other.path).glob("sst+/*")
             Path(store.path, "sst+", stray.name).write_bytes(stray.read_bytes())
             sealed.run("list - - 99")
-            TAP.equal([line.split()[0] for line in sealed.listed], keys, "and leave out a file that another store's server has added")
-            Path(other.path, "seal+", "names").write_bytes(Path(store.path, "seal+", "names").read_bytes())
-            TAP.ok("seal/names" in tool(other).run("list - - 99"), "but they fail if the key of the names fits no run")
+            TAP.equal([line.split()[0] for line in sealed.listed], sorted([*keys, "sst/" + stray.name]), "a file of another store does not stop them")
         Path(store.path, "seal+", "names").unlink()
         for command in ("get %s 0 end" % file, "put any %s 5 1" % file, "list sst/ - 9"):
             said = tool(store).run(command)
