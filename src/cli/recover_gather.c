@@ -14,6 +14,7 @@
 #include "cli/server_task.h"
 #include "cli/words.h"
 #include "format/wire/etcd_error.h"
+#include "server/descriptors.h"
 #include "server/progress.h"
 #include "server/run.h"
 
@@ -286,6 +287,7 @@ gather_named(struct gathering *g)
     struct error error = {0};
     int status = EXIT_OK;
 
+    descriptors_raise();
     inventory_open(&g->inventory, env_posix());
     if (client_flag_typed(v, "endpoints") || takes_defaults(v))
         status = ask_servers(g);

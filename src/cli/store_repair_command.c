@@ -20,6 +20,7 @@
 #include "node/node.h"
 #include "plugin/object/probe.h"
 #include "recover/repair/repair.h"
+#include "server/descriptors.h"
 #include "server/progress.h"
 #include "server/run.h"
 
@@ -115,6 +116,7 @@ repair_at(const struct invocation *v, const struct run_options *o, const char *u
     t4_status status = hold_owner(v, &options, &held, &error);
     int exit_status = EXIT_FAILED;
 
+    descriptors_raise();
     if (status == T4_OK)
         status = object_open(url, &objects, &store, &error);
     if (status == T4_OK)

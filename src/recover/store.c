@@ -29,7 +29,6 @@
 #include "sites/standby/standby.h"
 #include "tools/backup/backup.h"
 
-#define READERS 160u /* databases at a time; each reads a few slots ahead */
 #define PATIENCE_NS                                                                      \
     (10 * SECOND) /* for one request; a lost store must not hold up the rest */
 
@@ -616,7 +615,7 @@ read_branches(struct inventory *i, struct found_database *root, struct object_st
         f.level = f.next;
         f.next = (struct buffer){0};
         /* A fleet's tenants already run side by side. */
-        workers_each("t4-recover", database_is_tenant(root) ? 2 : READERS,
+        workers_each("t4-recover", database_is_tenant(root) ? 2 : repair_at_once(),
                      f.level.len / sizeof(struct queued_branch), read_relative, &f);
         buffer_free(&f.level);
     }
@@ -735,7 +734,7 @@ presume_tenants(struct inventory *i, struct found_copy *c, struct workers *reade
 static void
 read_tenants(struct inventory *i, struct found_copy *c, struct object_store *catalog)
 {
-    struct workers *readers = workers_new("t4-recover", READERS);
+    struct workers *readers = workers_new("t4-recover", repair_at_once());
     struct stored_records records = {0};
 
     /* inventory_check_store() reports a catalog that cannot be read. */

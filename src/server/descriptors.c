@@ -32,22 +32,24 @@ too_few(uint64_t limit, uint32_t reserved, uint64_t connections, struct error *e
                       reserved + connections, reserved + connections);
 }
 
+uint64_t
+descriptors_raise(void)
+{
+    struct rlimit limit = {1024, 1024};
+
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0 &&
+        setrlimit(RLIMIT_NOFILE, &(struct rlimit){limit.rlim_max, limit.rlim_max}) == 0)
+        limit.rlim_cur = limit.rlim_max;
+    return limit.rlim_cur == RLIM_INFINITY ? UINT32_MAX : (uint64_t)limit.rlim_cur;
+}
+
 t4_status
 descriptors_plan(int64_t wanted, uint32_t extra, uint32_t *max, struct error *error)
 {
-    struct rlimit limit = {1024, 1024};
     uint32_t reserved = RESERVED + extra;
-    uint64_t n, room;
+    uint64_t n = descriptors_raise(), room;
     char text[24];
 
-    if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < limit.rlim_max) {
-        rlim_t before = limit.rlim_cur;
-
-        limit.rlim_cur = limit.rlim_max;
-        if (setrlimit(RLIMIT_NOFILE, &limit) != 0)
-            limit.rlim_cur = before;
-    }
-    n = limit.rlim_cur == RLIM_INFINITY ? UINT32_MAX : (uint64_t)limit.rlim_cur;
     room = n > reserved ? n - reserved : 0;
     if (room < LEAST)
         return too_few(n, reserved, LEAST, error);

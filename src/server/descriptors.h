@@ -10,8 +10,11 @@
 
 #include "base/error.h"
 
+/* Raises the soft limit to the hard limit, and returns it. */
+uint64_t descriptors_raise(void);
+
 /*
- * Raises the soft limit to the hard limit. Sets *max to `wanted` connections or, if that
+ * Raises the limit too. Sets *max to `wanted` connections or, if that
  * is 0, to as many as fit. Returns INVALID if the limit is too low. Main thread, at
  * startup. `extra` descriptors are reserved on top of those for files.
  */

@@ -264,7 +264,7 @@ repair_registry(struct repair *r, const struct buffer *folders, struct registry 
     EACH (folder, *folders)
         if (status == T4_OK && folder->parent == id)
             buffer_append(&p.children, &(struct child){.folder = *folder}, sizeof *child);
-    workers_each("t4-repair", r->is_hosted ? repair_requests(r) : REPAIR_AT_ONCE,
+    workers_each("t4-repair", r->is_hosted ? repair_requests(r) : repair_at_once(),
                  p.children.len / sizeof *child, read_child, &p);
     EACH (child, p.children)
         if (status == T4_OK)

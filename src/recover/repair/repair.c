@@ -3,6 +3,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include <sys/resource.h>
+
 #include "base/env/file.h"
 #include "base/units.h"
 #include "base/usage/workers.h"
@@ -29,6 +31,18 @@ struct family {
     struct buffer queue;               /* [run's lock] the children of those */
     struct registry outside; /* [run's lock] the lines of its outside branches */
 };
+
+/* A reader has up to 17 requests under way, and libcurl takes three descriptors for each. */
+uint32_t
+repair_at_once(void)
+{
+    struct rlimit limit = {};
+
+    getrlimit(RLIMIT_NOFILE, &limit);
+    return limit.rlim_cur / 64 >= 160 ? 160
+           : limit.rlim_cur < 128     ? 1
+                                      : (uint32_t)(limit.rlim_cur / 64) - 1;
+}
 
 /* --- objects that servers write again ----------------------------------------------- */
 
@@ -270,7 +284,7 @@ repair_family(struct family *f)
         f->level = f->queue;
         f->queue = (struct buffer){0};
         /* A fleet's tenants already run side by side. */
-        workers_each("t4-repair", f->claim != NULL ? 2 : REPAIR_AT_ONCE,
+        workers_each("t4-repair", f->claim != NULL ? 2 : repair_at_once(),
                      f->level.len / sizeof folder, visit_folder, f);
         if (is_first && f->run->only_releases)
             buffer_append_slice(&f->queue, buffer_slice(&f->folders));
@@ -374,7 +388,7 @@ repair_fleet(struct family *catalog)
             run->options->dry_run && run->result->changes > 0 ? REPAIR_NOTE : REPAIR_LOSS,
             "the databases were not checked, because the catalog cannot be read: %s",
             error.message);
-    workers_each("t4-repair", REPAIR_AT_ONCE, run->records.n, visit_record, catalog);
+    workers_each("t4-repair", repair_at_once(), run->records.n, visit_record, catalog);
     repair_free(r);
 }
 

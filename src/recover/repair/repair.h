@@ -45,4 +45,7 @@ struct repair_result {
 t4_status repair_store(const struct repair_options *o, struct object_store *store,
                        struct repair_result *out, struct error *error);
 
+/* How many tenants or branches may be read side by side, within the limit of open files. */
+uint32_t repair_at_once(void);
+
 #endif

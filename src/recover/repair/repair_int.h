@@ -24,9 +24,6 @@ struct lock_seen {
     bool has_losses;
 };
 
-/* Tenants, or branches of one depth. */
-constexpr uint32_t REPAIR_AT_ONCE = 160;
-
 /* One run of the command. */
 struct repair_run {
     const struct repair_options *options;
@@ -61,7 +58,7 @@ struct repair {
     struct buffer faults; /* struct fault */
 };
 
-/* At once.  A hosted database may be one of REPAIR_AT_ONCE. */
+/* At once.  A hosted database may be one of many. */
 static inline uint32_t
 repair_requests(const struct repair *r)
 {
