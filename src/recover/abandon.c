@@ -124,20 +124,22 @@ descends_from_namesake(const struct recovery_plan *p, const struct found_databas
 }
 
 void
+give_up_namesakes(const struct recovery_plan *p)
+{
+    EACH_COPY (c, p->inventory)
+        EACH_DATABASE (d, c)
+            if (is_primary_directory(p, c) && descends_from_namesake(p, d))
+                d->standing = STANDING_GIVEN_UP;
+}
+
+void
 set_aside_rivals(struct recovery_plan *p)
 {
     EACH_COPY (c, p->inventory)
-        EACH_DATABASE (d, c) {
-            bool is_superseded =
-                is_primary_directory(p, c) && descends_from_namesake(p, d);
-
-            if (is_superseded)
-                d->standing = STANDING_GIVEN_UP;
-            if (is_superseded ||
-                (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&
-                 best_directory(p, d->name) != NULL))
+        EACH_DATABASE (d, c)
+            if (is_primary_directory(p, c) && d->standing != STANDING_KEPT &&
+                (best_directory(p, d->name) != NULL || descends_from_namesake(p, d)))
                 set_aside(p, d);
-        }
 }
 
 /* Such a server has read the log before the loss, and would drop those writes after a promotion. */

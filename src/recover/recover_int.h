@@ -173,6 +173,7 @@ void stop_abandoned(struct recovery_plan *p);
 /* Fences the site that a promotion has replaced, and saves its writes. */
 void settle_old_site(struct recovery_plan *p);
 /* Before a re-seed, which would choose again among the branches and tenants of its directories. */
+void give_up_namesakes(const struct recovery_plan *p);
 void set_aside_rivals(struct recovery_plan *p);
 void set_aside_fuller_standbys(struct recovery_plan *p);
 void remove_abandoned(struct recovery_plan *p);

@@ -308,11 +308,13 @@ refill_by_reseed(struct recovery_plan *p, bool is_in_place)
 {
     const struct found_database *own = best_directory(p, ""),
                                 *old = own_database(p->primary);
-    int64_t above = highest_abandoned(p, false);
     bool as_primary = changes_role(p);
     struct plan_step *s;
+    int64_t above;
 
     CHECK(own != NULL && (old != NULL || !is_in_place));
+    give_up_namesakes(p);
+    above = highest_abandoned(p, false);
     if (!stop_donors(p, as_primary || above > 0 || needs_stopped_servers(p, is_in_place)))
         return;
     set_aside_rivals(p);

@@ -29,7 +29,7 @@ await_first_copy(struct leadership *l, struct error *error)
         return error_set(error, T4_E_UNAVAILABLE,
                          "the copy in %s has not reached the state of this directory yet",
                          object_url(l->options.store));
-    return status == T4_E_CORRUPT ? T4_OK : status; /* the join deals with damage */
+    return status;
 }
 
 static t4_status
