@@ -96,8 +96,8 @@ with t4test.T4() as server:
     leases = sorted([session, *(int(rest.post("/leases", {"ttl": 600})["id"], 16) for _ in range(30))])
     tap.equal([int(item["id"], 16) for item in rest.items("/leases", limit=4)], leases, "pages have each lease once, by id")
 
-    values = [b"", b"\xff\x00", "naïve \x7f \u0085 text".encode(), *(b"%s%c tail of the value" % (b"." * i, c)
-                                                                  for i in range(19) for c in b'"\\\n\x7f')]
+    values = [b"", b"\xff\x00", "naïve \x7f \u0085 text".encode(), '{"a": "\\", "é": "b c d e f g h"}'.encode() * 300,
+              *(b"%s%c tail of the value" % (b"." * i, c) for i in range(19) for c in b'"\\\n\x7f')]
     for i, value in enumerate(values):
         client.put(b"v/%02d" % i, value, lease=leases[0] if i == 2 else 0)
     client.put(b"v/\xff")

@@ -4,8 +4,10 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import itertools
 import json
 import os
+import socket
 import subprocess
 import sys
 
@@ -15,9 +17,11 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 import t4test  # noqa: E402
 from clustertest import Cluster, wait_for  # noqa: E402
 from gatewaytest import Gateway, b64, next_line, tls_context  # noqa: E402
+from storetest import metric  # noqa: E402
 
 TAP = t4test.Tap()
 KEY = {"key": b64("k")}
+LIST = {"key": b64("list/"), "range_end": b64("list0")}
 ROOT = {"Authorization": "Basic " + b64("root:secret")}
 FRIEND = "https://friend.test"
 
@@ -76,6 +80,33 @@ def framing(api):
     TAP.ok(found == values, "so have large messages that fill the socket")
 
 
+def long_lists(server, *apis):
+    def held():
+        pools = plain.call("/t4/v1/usage", method="GET")["servers"][0]["pools"]
+        return sum(int(pool["amount"]) for pool in pools if pool["name"] == "http_response_memory")
+
+    def kvs(response):
+        return [(kv["key"], kv.get("value", "")) for kv in response["kvs"]]
+
+    plain = apis[0]
+    sizes = [*range(0, 3000, 3), *[1400000] * 8, 1]
+    pairs = [(b64("list/%04d" % i), b64(os.urandom(size))) for i, size in enumerate(sizes)]
+    for batch in *itertools.batched(pairs[:1000], 100, strict=True), *zip(pairs[1000:]):
+        plain.call("kv/txn", {"success": [{"request_put": {"key": key, "value": value}} for key, value in batch]})
+    for name, api in zip(("plain", "TLS", "HTTP/2"), apis, strict=True):
+        page = api.call("kv/range", LIST | {"limit": 1001})
+        TAP.ok(kvs(page) == pairs[:1001] and (list(page), page["count"]) == (["header", "kvs", "more", "count"], "1009"),
+               name + ": a long list is complete")
+    connection = plain.send("kv/range", LIST)
+    response = connection.getresponse()
+    TAP.ok(wait_for("a full socket", held) < 5 << 20, "of an unread list of 17 MB, only a piece is JSON", held())
+    connection.sock.shutdown(socket.SHUT_WR)
+    TAP.ok(kvs(json.load(response)) == pairs, "a client that closes its sending side gets the rest")
+    connection.close()
+    plain.open("kv/range", LIST).close()
+    TAP.ok(wait_for("the memory", lambda: metric(server, "t4_answers_bytes") == 0), "an abandoned list is freed")
+
+
 def waiting_lock(api, name):
     """Returns a connection that waits for a lock, and a function that counts the contenders."""
     def request():
@@ -117,9 +148,12 @@ def callers(server, plain, secure, http2):
 def shutdown(server, api):
     stream, (waiter, _) = api.watch("k"), waiting_lock(api, "last")
     stopped = {"code": 14, "message": "etcdserver: server stopped"}
-    TAP.equal(server.stop(), 0, "the server stops although requests are open")
+    download = api.open("kv/range", LIST)
+    server.process.terminate()
+    TAP.equal(json.load(waiter.getresponse()), stopped, "a waiting lock is told that the server stops")
+    TAP.equal(len(json.load(download)["kvs"]), 1009, "a list that has begun is completed")
+    TAP.equal(server.wait(), 0, "the server stops although requests are open")
     TAP.equal(json.load(stream), {"error": stopped}, "a watch is told why")
-    TAP.equal(json.load(waiter.getresponse()), stopped, "and so is a waiting lock")
 
 
 def follower():
@@ -168,6 +202,7 @@ def main():
         TAP.diag("the same over HTTP/2")
         guards(server, Gateway(server.port, version="2"))
         framing(plain)
+        long_lists(server, plain, secure, http2)
         for name, api in (("plain", plain), ("TLS", secure), ("HTTP/2", http2)):
             waiter, contenders = waiting_lock(api, name)
             waiter.close()

@@ -120,6 +120,12 @@ def unread_responses(t):
     t.serves_all("48 MiB of unread responses")
     TAP.ok(any(map(is_cut, unread)), "above the memory limit, a stalled client is cut off")
     t.close_all([stream, *unread])
+    if t4test.EXHAUSTIVE:  # the server waits ten seconds
+        for i in range(10):
+            t.client.put(b"list/%d" % i, b"x" * MIB)
+        unread = [t.api.open("kv/range", {"key": b64("list/"), "range_end": b64("list0")}) for _ in range(2)]
+        wait_for("a dropped response", lambda: t.metric("t4_answers_dropped_total") > 0)
+        TAP.ok(any([is_cut(response) for response in unread]), "so is one that stalls in a long list")
 
 
 def event_stream(api, key):

@@ -29,6 +29,7 @@ struct gateway_call {
     struct gateway_request request;
     struct byte_reader unread; /* of request.messages */
     struct buffer json;        /* a single response waits here for its status */
+    struct gateway_list list;
     bool is_streaming, is_closed;
     /* The tags of batches that wait for something, or NULL. */
     void *on_writable, *on_closed, *on_released;
@@ -181,6 +182,11 @@ send_message(struct task *t)
 {
     struct gateway_call *c = t->call;
 
+    if (t->has_status && t->code == GRPC_STATUS_OK &&
+        gateway_is_long_list(&c->request, t->send) && gateway_subscribe((grpc_call *)c)) {
+        gateway_list_begin(&c->list, c->http, t->send);
+        return;
+    }
     gateway_append_message(&c->json, &c->request, t->send);
     message_clear(t->send);
     if ((c->request.shape & MANY_RESPONSES) == 0)
@@ -209,7 +215,9 @@ send_status(struct task *t)
         t->code = stopping ? GRPC_STATUS_UNAVAILABLE : GRPC_STATUS_CANCELLED;
         text = slice_str(stopping ? etcd_error_text(ETCD_STOPPED) : "context canceled");
     }
-    if (c->is_streaming) {
+    if (c->list.http != nullptr) {
+        gateway_list_continue(&c->list, c->is_closed);
+    } else if (c->is_streaming) {
         if (t->code != GRPC_STATUS_OK)
             gateway_append_error(&c->json, true, t->code, text);
         http_stream_write(c->http, buffer_slice(&c->json));
@@ -283,6 +291,7 @@ start_batch(grpc_call *call, const grpc_op *ops, size_t n, void *tag, void *rese
 static void
 run_writable(struct task *t)
 {
+    gateway_list_continue(&t->call->list, false);
     complete(t->call->gateway, &t->call->on_writable, true);
 }
 
@@ -298,6 +307,8 @@ run_closed(struct task *t)
     struct gateway_call *c = t->call;
 
     c->is_closed = true;
+    /* The client may still read: after a half-close, or while the server stops. */
+    gateway_list_continue(&c->list, true);
     if (c->on_closed != NULL)
         *c->cancelled = true;
     complete(c->gateway, &c->on_closed, true);
@@ -427,11 +438,17 @@ connection_of(grpc_call *call)
     return (uintptr_t)call;
 }
 
-/* api/http itself cuts the clients that do not read. */
+/* api/http itself cuts the clients that do not read other responses. */
+static void
+run_drop(struct task *t)
+{
+    gateway_list_abort(&t->call->list);
+}
+
 static void
 drop(grpc_call *call)
 {
-    (void)call;
+    schedule((struct gateway_call *)call, run_drop);
 }
 
 static void

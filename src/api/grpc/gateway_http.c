@@ -8,8 +8,12 @@
 #include "base/env/pages.h"
 #include "base/json_writer.h"
 #include "base/memory.h"
+#include "pb/etcd/rpc.pb-c.h"
 
 #define MESSAGES_MAX 10000u /* in one body */
+
+constexpr size_t PIECE_BYTES = 256
+                               << 10; /* of a long list; it fits the processor's cache */
 
 /* --- responses ---------------------------------------------------------------------- */
 
@@ -98,6 +102,83 @@ gateway_refuse(struct http_request *r, unsigned status, const char *message)
         if (http_status_of((grpc_status_code)other) == status)
             code = (grpc_status_code)other;
     gateway_respond_error(r, false, code, slice_str(message));
+}
+
+/* --- long lists --------------------------------------------------------------------- */
+
+bool
+gateway_is_long_list(const struct gateway_request *q, const grpc_byte_buffer *message)
+{
+    return q->response == &etcdserverpb__range_response__descriptor &&
+           message->data.raw.slice_buffer.length > PIECE_BYTES;
+}
+
+void
+gateway_list_begin(struct gateway_list *l, struct http_request *r,
+                   grpc_byte_buffer *message)
+{
+    *l = (struct gateway_list){.http = r, .rest = &message->data.raw.slice_buffer};
+    http_stream_begin(r, 200, GATEWAY_JSON, nullptr);
+    jw_object(&l->json, nullptr);
+}
+
+/* Releasing the blocks also tells answers.c that the client reads. */
+static void
+convert_piece(struct gateway_list *l)
+{
+    size_t goal = l->wire.len + PIECE_BYTES, done;
+
+    while (l->rest->count > 0 && l->wire.len < goal) {
+        grpc_slice slice = grpc_slice_buffer_take_first(l->rest);
+
+        buffer_append(&l->wire, GRPC_SLICE_START_PTR(slice), GRPC_SLICE_LENGTH(slice));
+        grpc_slice_unref(slice);
+    }
+    done = protojson_write_part(&l->json, &etcdserverpb__range_response__descriptor,
+                                buffer_slice(&l->wire), &l->array);
+    l->wire.len -= done;
+    memmove(l->wire.data, l->wire.data + done, l->wire.len);
+}
+
+static void
+end_list(struct gateway_list *l)
+{
+    http_stream_end(l->http);
+    l->http = nullptr;
+    buffer_free(&l->wire);
+    buffer_free(&l->json);
+}
+
+void
+gateway_list_continue(struct gateway_list *l, bool to_the_end)
+{
+    if (l->http == nullptr)
+        return;
+    for (convert_piece(l); l->rest->count > 0; convert_piece(l)) {
+        /* The last byte stays, because it tells the writer whether a comma is due. */
+        bool has_room =
+            http_stream_write(l->http, slice_of(l->json.data, l->json.len - 1));
+
+        l->json.data[0] = l->json.data[l->json.len - 1];
+        l->json.len = 1;
+        if (!has_room && !to_the_end)
+            return;
+    }
+    ASSERT(l->wire.len == 0);
+    if (l->array != nullptr)
+        jw_array_end(&l->json);
+    jw_object_end(&l->json);
+    http_stream_write(l->http, buffer_slice(&l->json));
+    end_list(l);
+}
+
+void
+gateway_list_abort(struct gateway_list *l)
+{
+    if (l->http == nullptr)
+        return;
+    http_abort(l->http);
+    end_list(l);
 }
 
 /* --- requests ----------------------------------------------------------------------- */

@@ -28,6 +28,14 @@ struct gateway_request {
     size_t n_metadata;
 };
 
+/* A long list of keys, which becomes JSON only as fast as its client reads. */
+struct gateway_list {
+    struct http_request *http; /* nullptr: none is being sent */
+    grpc_slice_buffer *rest;   /* of the handler's response */
+    struct buffer wire, json;  /* of one piece */
+    const ProtobufCFieldDescriptor *array;
+};
+
 /* gateway_paths.c.  Sets method, response and shape.  `path` is what follows /v3. */
 bool gateway_find_path(struct t4_slice path, struct gateway_request *out);
 
@@ -43,6 +51,14 @@ void gateway_append_error(struct buffer *out, bool in_stream, grpc_status_code c
                           struct t4_slice text);
 void gateway_respond_error(struct http_request *r, bool in_stream, grpc_status_code code,
                            struct t4_slice text);
+bool gateway_is_long_list(const struct gateway_request *q,
+                          const grpc_byte_buffer *message);
+/* Takes over the request.  The message must stay valid until the request is released. */
+void gateway_list_begin(struct gateway_list *l, struct http_request *r,
+                        grpc_byte_buffer *message);
+/* Writes until the stream is full, or else `to_the_end`.  Does nothing without a list. */
+void gateway_list_continue(struct gateway_list *l, bool to_the_end);
+void gateway_list_abort(struct gateway_list *l);
 /* For struct http_mount. */
 void gateway_refuse(struct http_request *r, unsigned status, const char *message);
 

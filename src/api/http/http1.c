@@ -20,7 +20,9 @@
 
 /* Of a request and its response together: the longest token, and 8 KiB for the rest. */
 #define HEADER_BYTES ((size_t)24 << 10)
-#define SEND_BYTES ((size_t)64 << 10) /* of a large body or chunk, per turn */
+#define SEND_BYTES ((size_t)64 << 10) /* of a large body, per turn */
+#define CHUNK_SEND_BYTES                                                                 \
+    (8 * SEND_BYTES) /* the same for a chunk, which needs no buffer */
 
 /*
  * Two features of later versions of the library.  They are given by number, and chosen at
@@ -138,7 +140,7 @@ send_large_chunk(struct socket_connection *k, struct exchange *x)
         {x->out.data + x->sent, k->chunk_bytes},
         {tail, strlen(tail)}};
     struct msghdr message = {.msg_iov = parts, .msg_iovlen = 3};
-    size_t total = 0, skip = k->chunk_sent, room = SEND_BYTES;
+    size_t total = 0, skip = k->chunk_sent, room = CHUNK_SEND_BYTES;
     ssize_t n;
 
     for (struct iovec *p = parts; p < parts + 3; p++) {
@@ -175,7 +177,7 @@ read_output(void *arg, uint64_t position, char *to, size_t max)
     ended = x->is_ended;
     broken = x->is_broken;
     n = k->chunk_bytes > 0 ? k->chunk_bytes : next_piece(x);
-    is_large = k->chunk_bytes > 0 || (n > max && x->line_per_chunk && k->takes_chunks);
+    is_large = k->chunk_bytes > 0 || (n > max && x->is_stream && k->takes_chunks);
     if (!broken && is_large) {
         k->chunk_bytes = n;
         broken = !send_large_chunk(k, x);

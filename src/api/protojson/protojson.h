@@ -25,5 +25,11 @@ t4_status protojson_read(const ProtobufCMessageDescriptor *type, struct t4_slice
  */
 void protojson_write(struct buffer *json, const char *name,
                      const ProtobufCMessageDescriptor *type, struct t4_slice wire);
+/*
+ * Appends the members for a part of such a message, and returns the bytes of its whole fields.
+ * The elements of a list must be adjacent.  *list is the array that is still open, or nullptr.
+ */
+size_t protojson_write_part(struct buffer *json, const ProtobufCMessageDescriptor *type,
+                            struct t4_slice wire, const ProtobufCFieldDescriptor **list);
 
 #endif
