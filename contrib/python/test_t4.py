@@ -35,6 +35,8 @@ class DatabaseTest(unittest.TestCase):
         self.assertEqual(db.get("a"), t4.KeyValue(b"a", b"2", 2, 3, 2, 0))
         self.assertEqual(db.get("a", revision=2).value, b"1")
         self.assertIsNone(db.get("b"))
+        self.assertEqual([(type(kv.key), kv.value) for kv in map(db.get, (bytearray(b"a"), memoryview(b"a")))], [(bytes, b"2")] * 2)
+        self.assertRaises(TypeError, db.get, 1)
         db["b"] = "x\0y"
         self.assertEqual(db[b"b"], b"x\0y")
         self.assertTrue("b" in db and "c" not in db)

@@ -24,6 +24,7 @@ import json
 import math
 import os
 import select
+import struct
 import sys
 import time
 from typing import Any, Callable, Iterable, Iterator, NamedTuple, Optional, TypeVar, Union
@@ -151,7 +152,9 @@ def library_version() -> str:
 
 # ---- bytes, ranges, results -----------------------------------------------------------------
 
-_BYTE_ARRAY, _ERROR, _KV_OUT = (ffi.typeof(name) for name in ("uint8_t[]", "t4_error *", "t4_kv **"))
+_BYTE_ARRAY, _ERROR = ffi.typeof("uint8_t[]"), ffi.typeof("t4_error *")
+_NULL, _buffer, _from_buffer, _t4_get, _t4_free = ffi.NULL, ffi.buffer, ffi.from_buffer, _lib.t4_get, _lib.t4_free
+_spare_outputs: list[tuple[Any, Any]] = []  # of t4_get(); a call takes its own, so threads share none
 
 
 def _argument(data: Bytes) -> tuple[Any, int]:
@@ -326,6 +329,7 @@ class Report(NamedTuple):
 # Reading a struct member by member through cffi costs more than the library's whole call.
 _KV_BYTES = 8 * 8
 assert _KV_BYTES == ffi.sizeof("t4_kv")
+_kv_numbers = struct.Struct("24x5q").unpack  # from the value's length on
 _new_tuple = tuple.__new__
 
 
@@ -710,15 +714,29 @@ class Database:
     def get(self, key: Bytes, revision: int = 0, default: Any = None,
             snapshot: Optional[Snapshot] = None) -> Any:
         """The KeyValue, or `default` if there is no such key."""
-        out, error, options = ffi.new(_KV_OUT), ffi.new(_ERROR), ffi.NULL
+        # Each use of cffi costs a good part of the library's whole call, so this makes as few as it can.
+        options = _NULL
         if revision or snapshot is not None:
             options = _Call().struct("t4_read_options", revision=revision,
-                                     snapshot=ffi.NULL if snapshot is None else snapshot._handle)
-        status = _lib.t4_get(self._handle, _argument(key), options, out, error)
-        if status == _lib.T4_E_NOTFOUND:
+                                     snapshot=_NULL if snapshot is None else snapshot._handle)
+        if type(key) is not bytes:
+            key = key.encode() if isinstance(key, str) else bytes(memoryview(key or b""))
+        try:
+            out, error = outputs = _spare_outputs.pop()
+        except IndexError:
+            out, error = outputs = ffi.new("t4_kv **"), ffi.new(_ERROR)
+        status = _t4_get(self._handle, (_from_buffer(_BYTE_ARRAY, key), len(key)), options, out, error)
+        if status < 0 and status != _lib.T4_E_NOTFOUND:
+            raise _error(status, error)
+        kv = out[0]
+        _spare_outputs.append(outputs)
+        if status < 0:
             return default
-        _check(status, error)
-        return _take(out, _kv)
+        try:
+            size, created, modified, version, lease = _kv_numbers(_buffer(kv))
+            return _new_tuple(KeyValue, (key, _buffer(kv.value.data, size)[:], created, modified, version, lease))
+        finally:
+            _t4_free(kv)
 
     def __getitem__(self, key: Bytes) -> bytes:
         kv = self.get(key)
