@@ -1,6 +1,6 @@
 """embedded.py - builds and runs the same jobs on libt4 in C, Python and Go.
 
-Each program takes a job and a number of keys, and prints the job's CPU time in milliseconds.
+Each program takes a job, a number of keys and a directory, and prints the job's CPU time in milliseconds.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -37,12 +37,15 @@ def build(r: Run) -> dict[str, list[str]]:
 def libt4(r: Run) -> None:
     """20,000 keys of 200 bytes"""
     n = r.count(20000)
-    for language, program in build(r).items():
-        def measure(job: str) -> None:
-            r.now.cpu_ms = float(r.execute(["env", "T4_PLUGIN_DIR=%s/plugins" % bench.BUILD, *program, job, str(n)]))
+    for language, program in (programs := build(r)).items():
+        def run(command: list[str], job: str) -> float:
+            return float(r.execute(["env", "T4_PLUGIN_DIR=%s/plugins" % bench.BUILD, *command, job, str(n), "data-" + language]))
 
-        for job in "transactions", "gets":
-            r.row(job, language, None, lambda: measure(job))
+        def measure(job: str) -> None:
+            r.now.cpu_ms = run(program, job)
+
+        r.row("transactions", language, None, lambda: measure("transactions"))
+        run(programs["C"], "defragment")  # otherwise only the smaller size would be read from the memtable
         with r.reading():
-            for job in ("list",) if language == "Go" else ("list", "iterate"):  # Go has no iterator
+            for job in ("gets", "list") if language == "Go" else ("gets", "list", "iterate"):  # Go has no iterator
                 r.row(job, language, None, lambda: measure(job))

@@ -5,7 +5,6 @@ Each group's docstring gives its usual size.
 SPDX-License-Identifier: Apache-2.0
 """
 
-import base64
 import json
 import os
 import re
@@ -15,7 +14,7 @@ from pathlib import Path
 
 import bench
 from features import embedded
-from features.run import Run, Subject
+from features.run import Run, Subject, b64
 
 import authtest
 import storetest
@@ -31,10 +30,6 @@ def group(function: Callable[[Run], None]) -> Callable[[Run], None]:
     return function
 
 
-def b64(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()
-
-
 def list_keys(r: Run, s: Subject) -> None:
     s.calls("Maintenance/Defragment", [{}])  # otherwise only the smaller size would be read from the memtable
     with r.reading():
@@ -43,7 +38,9 @@ def list_keys(r: Run, s: Subject) -> None:
         r.gateway(s, "list", "kv/range", key=b64("/k/"), range_end=b64("/k0"))
         if s.is_t4:
             r.pages(s, "list", "keys?prefix=/k/&limit=10000")
-            r.pages(s, "list in default pages", "keys?prefix=/k/")
+            r.row("list in pages of 100", "gRPC", s, lambda: s.grpc_pages(b"/k/", b"/k0", 100))
+            r.row("list in pages of 100", "gateway", s, lambda: s.gateway_pages(b"/k/", b"/k0", 100))
+            r.pages(s, "list in pages of 100", "keys?prefix=/k/&limit=100")
             r.rest(s, "folders", "GET", "keys?prefix=/&delimiter=/")
             r.pages(s, "search without a hit", "keys?prefix=/k/&match=nothing")
 

@@ -84,7 +84,7 @@ main(int, char **argv)
     clock_t began;
     t4_db *db;
 
-    must(t4_open("c-data", NULL, &db, &error));
+    must(t4_open(argv[3], NULL, &db, &error));
     began = clock();
     if (strcmp(argv[1], "transactions") == 0)
         transactions(db, n);
@@ -92,6 +92,8 @@ main(int, char **argv)
         gets(db, n);
     else if (strcmp(argv[1], "list") == 0)
         list(db);
+    else if (strcmp(argv[1], "defragment") == 0)
+        must(t4_defragment(db, &error));
     else
         iterate(db);
     printf("%f\n", 1000.0 * (double)(clock() - began) / CLOCKS_PER_SEC);

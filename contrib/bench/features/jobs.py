@@ -9,7 +9,7 @@ import time
 import t4
 
 job, n = sys.argv[1], int(sys.argv[2])
-with t4.open("python-data") as db:
+with t4.open(sys.argv[3]) as db:
     began = time.process_time()
     if job == "transactions":
         for i in range(0, n, 100):

@@ -3,6 +3,7 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import base64
 import collections
 import contextlib
 import dataclasses
@@ -50,6 +51,10 @@ class Figures:
 
 
 Rows = dict[tuple[str, str], Figures]
+
+
+def b64(data: str | bytes) -> str:
+    return base64.b64encode(data.encode() if isinstance(data, str) else data).decode()
 
 
 def anonymous_mb(pid: int) -> float:
@@ -105,6 +110,17 @@ class Subject:
         token = ""
         while (page := json.loads(self.http("GET", path + token))).get("next"):
             token = "&token=" + urllib.parse.quote(page["next"])
+
+    def grpc_pages(self, key: bytes, end: bytes, limit: int) -> None:
+        revision = 0
+        while (page := self.client.range(key, end, limit=limit, revision=revision)).more:
+            key, revision = page.kvs[-1].key + b"\0", revision or page.header.revision
+
+    def gateway_pages(self, key: bytes, end: bytes, limit: int) -> None:
+        request = {"key": b64(key), "range_end": b64(end), "limit": limit}
+        while (page := json.loads(self.http("POST", "/v3/kv/range", request))).get("more"):
+            request["key"] = b64(base64.b64decode(page["kvs"][-1]["key"]) + b"\0")
+            request.setdefault("revision", page["header"]["revision"])
 
     def stream(self, method: str, path: str, body: object, marker: bytes, count: int) -> None:
         """Reads a streamed response until the marker has appeared `count` times."""

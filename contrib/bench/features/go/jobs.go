@@ -29,7 +29,7 @@ func cpuMilliseconds() float64 {
 
 func main() {
 	n := must(strconv.Atoi(os.Args[2]))
-	node := must(t4.Open(t4.Config{DataDir: "go-data"}))
+	node := must(t4.Open(t4.Config{DataDir: os.Args[3]}))
 	began := cpuMilliseconds()
 	switch os.Args[1] {
 	case "transactions":
