@@ -151,9 +151,9 @@ sandbox_warn(lua_State *L, const char *format, ...)
                                       (struct t4_slice){(uint8_t *)text, n}));
 }
 
-/* The interpreter must be in a hook or a C function, not in the allocator or a signal. */
-static void
-keep_trace(struct t4_vm *vm)
+/* Only reads the call stack, and returns the length of the trace.  Not safe in a signal. */
+static size_t
+keep_frames(struct t4_vm *vm)
 {
     size_t n = 0;
     lua_Debug frame;
@@ -162,6 +162,15 @@ keep_trace(struct t4_vm *vm)
         n += (size_t)snprintf(vm->trace + n, sizeof vm->trace - n, "%s%s:%d",
                               n > 0 ? ", called from " : "", frame.short_src,
                               frame.currentline);
+    return n;
+}
+
+/* The interpreter must be in a hook or a C function, not in the allocator or a signal. */
+static void
+keep_trace(struct t4_vm *vm)
+{
+    size_t n = keep_frames(vm);
+
     if (n == 0 && (n = locate(vm->L, vm->trace, sizeof vm->trace)) > 0)
         vm->trace[n - strlen(": ")] = '\0';
 }
@@ -253,21 +262,35 @@ on_count(lua_State *L, lua_Debug *frame)
     poll_limits(vm);
 }
 
+/*
+ * LuaJIT is ready for any allocation to fail, so its call stack is readable here.  That ends
+ * once the block has moved, because the block may be the stack.
+ */
+[[noreturn]] static void
+refuse_allocation(struct t4_vm *vm, uint32_t end)
+{
+    if (vm->L != nullptr)
+        keep_frames(vm);
+    sandbox_stop(vm, end);
+}
+
 static void *
 allocate(void *arg, void *block, size_t old, size_t wanted)
 {
     struct t4_vm *vm = arg;
-    void *p = arena_realloc(vm->arena, block, old, wanted);
     uint32_t end;
+    void *p;
 
     if (wanted <= old)
-        return p;
-    if (p == NULL)
-        sandbox_stop(vm, T4_END_MEMORY);
-    /* If the fuel is used up, the next hook or C function stops the script, and knows the line. */
-    if (spend(vm, wanted / 16) && (end = check_limits(vm)) != T4_END_OK &&
+        return arena_realloc(vm->arena, block, old, wanted);
+    /* If the fuel is used up, the next hook or C function stops the script. */
+    if (vm->fuel < vm->poll_below && (end = check_limits(vm)) != T4_END_OK &&
         end != T4_END_FUEL)
-        sandbox_stop(vm, end);
+        refuse_allocation(vm, end);
+    p = arena_realloc(vm->arena, block, old, wanted);
+    if (p == nullptr)
+        refuse_allocation(vm, T4_END_MEMORY);
+    spend(vm, wanted / 16);
     return p;
 }
 
@@ -337,15 +360,18 @@ on_signal(int signal, siginfo_t *info, void *context)
 {
     struct t4_vm *vm = thread.running;
     int saved_errno = errno;
+    bool is_first;
 
     (void)info;
     if (vm == NULL || signal != vm->signal || vm->outside)
         return;
+    is_first = vm->pending == T4_END_OK;
     vm->pending = check_clock(vm);
     errno = saved_errno;
     if (vm->pending == T4_END_OK)
         return;
-    if (interrupted_in_luajit(context)) {
+    /* Only the hook can name the line, so a late script gets one tick to reach it. */
+    if (interrupted_in_luajit(context) && !(is_first && vm->pending == T4_END_TIME)) {
         vm->jumped_from_handler = true;
         sandbox_stop(vm, vm->pending);
     }

@@ -158,8 +158,13 @@ def broken_scripts(server):
     reply = call(rest, "spin")
     TAP.equal((verdict(reply), reply["details"]), ((500, "script-limit", False, None), "shop:5"),
               "running out of fuel is not retryable, and has a line")
+    c.load("hog", "function f(args)\n  local s = ('0'):rep(args.n)\n  while true do s = args.grow and s .. s or s + 0 and s end\nend",
+           "memory=8MiB timeout=50ms")
+    for limit, args in (("memory", {"n": 1, "grow": True}), ("time", {"n": 1000000})):
+        reply = rest.post("/scripts/hog/functions/f:call", {"args": args})
+        TAP.ok("out of " + limit in reply["detail"] and reply.get("details") == "hog:4", "so has running out of " + limit, reply)
     reply = call(rest, "stray")
-    TAP.equal((reply.status, reply["details"]), (403, "shop:8"), "so has a write outside keys=")
+    TAP.equal((reply.status, reply["details"]), (403, "shop:8"), "and a write outside keys=")
     TAP.equal([verdict(call(rest, "limited", args)) for args in ({"wait": 3599.5}, {})],
               [(429, "script-refused", True, "3600"), (429, "script-refused", False, None)], "a script gives its own advice to retry")
     TAP.equal([verdict(rest.put("/keys//shop/in/a", value)) for value in (b"later", b"bug", b"stray")],
