@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The writes that several pages offer. Each change of keys comes with an Undo.
 
-import { asOf, get, keyPath, optional, post, previous, put, request } from "./api.js";
+import { asOf, get, keyPath, lazy, optional, post, previous, put, request } from "./api.js";
 import { ESCAPE_HINT, escaped, plain, toBytes, unescaped } from "./bytes.js";
 import { consent } from "./consent.js";
 import { diff } from "./diff.js";
@@ -221,7 +221,7 @@ export async function createBranch(moment) {
       const branch = await post("/branches", { name, leases, from, ...source });
       toast(`Created ${branch.name}.`);
       announceChange();
-      const { openBranch } = await import("./switcher.js");
+      const { openBranch } = await lazy("./switcher.js");
       // If the server does not serve it to us, the page of branches says how to start it.
       if (!moment || (await optional(openBranch(branch.name, "#/keys"))) === null) go("branches", { b: branch.name });
     },

@@ -103,6 +103,7 @@ async function send(method, path, { query, body, headers, signal, onanswer }) {
     const response = await fetch(url, {
       method,
       signal,
+      cache: "no-store", // or a request would wait for an earlier one with the same URL, which may hang
       body: isRaw ? body : body && JSON.stringify(toWire(body)),
       headers: {
         Accept: "application/json",

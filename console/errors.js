@@ -49,3 +49,12 @@ export function explain(e, advice = {}) {
   const parts = [!title && sentence(e.summary ?? e.detail), advice[causeOf(e)] ?? usual];
   return { title: title ?? e.title, text: plainLines(parts.filter(Boolean).join(" ")) };
 }
+
+// The warnings of a preview are shared with the commands. These have a control in the console.
+const CONTROLS = [
+  [/--print=manifests/, "“Download manifests”, under “Use kubectl instead”,"],
+  [/\bt4 undo\b/, "Undo"],
+  [/t4 restore --in-place --namespace/, "“Bring back” on the namespace's deletion"],
+  [/to bring it back: t4 restore .*/, "to bring it back, open its History tab"],
+];
+export const withControls = warning => CONTROLS.reduce((text, pair) => text.replace(...pair), warning);

@@ -102,7 +102,11 @@ function buildFrame() {
       {},
       h("a", { "data-page": p.id }, h("span", {}, p.name), h("kbd", {}, p.key)),
     );
-  setup(pages, { "/": [search, "Find a key, a moment or a page"], "?": [help, "Show this help"] });
+  setup(pages, {
+    "/": [search, "Find a key, a moment or a page"],
+    z: [() => $("#toast button")?.focus(), "Go to the message, and its Undo"],
+    "?": [help, "Show this help"],
+  });
   $("#open-find").onclick = search;
   fill(
     nav,
@@ -176,7 +180,7 @@ function showBranch({ branch, outside_branch: outside, parent_store: parent }) {
 
 function verdict({ state, alarms: [alarm], members: { reachable, total } }) {
   const members = `${reachable} of ${total}`;
-  if (state === "waiting" && total > 1) return [`No leader, ${members} reachable`];
+  if (state === "waiting") return [total > 1 ? `No leader, ${members} reachable` : "No leader"];
   if (reachable < total) return [`${members} reachable`, alarm?.name !== "MEMBERS" && `Alarm: ${alarm?.name}`];
   if (alarm || isCritical) return [alarm ? `Alarm: ${alarm.name}` : "Needs attention"];
   return [total > 1 ? `Healthy, ${members}` : "Healthy"];
@@ -225,7 +229,7 @@ async function heartbeat() {
   auth.isStandby = Boolean(status.standby);
   showBranch(status);
   showPulse(
-    status.alarms.length || isCritical ? "bad" : "good",
+    status.alarms.length || isCritical || status.state === "waiting" ? "bad" : "good",
     ...verdict(status),
     status.standby && `Standby, ${Math.ceil(status.standby.lag_ms / 1000)} s behind`,
     `rev ${status.revision}`,

@@ -443,11 +443,13 @@ export default function start(main, q, signal) {
   ];
   let last; // the newest response
   let due = 0; // a large fleet is read less often
+  let reads = 0;
   async function read() {
     if (Date.now() < due) return last;
-    const asked = q;
-    const state = await readFleet(asked, signal);
-    if (isSameList(asked, q)) [last, due] = [state, Date.now() + 2 * state.items.length];
+    const number = ++reads;
+    const state = await readFleet(q, signal);
+    // A slow answer from before the user's action must not replace the one from after it.
+    if (number === reads) [last, due] = [state, Date.now() + 2 * state.items.length];
     return state;
   }
   const show = state => (q.d ? detail(state, reload) : listing(state, q, reload));

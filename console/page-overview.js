@@ -30,7 +30,10 @@ function health([s, diagnosis]) {
   const { reachable, total } = s.members;
   const members = total > 1 ? ` ${reachable} of ${total} members are reachable.` : "";
   const worst = diagnosis.findings?.[0];
-  const trouble = s.alarms.map(a => a.text).join(" ") || (worst?.severity === "critical" && worst.text);
+  const trouble =
+    s.alarms.map(a => a.text).join(" ") ||
+    (worst?.severity === "critical" && worst.text) ||
+    (s.state === "waiting" && `${s.name} is waiting for a leader.`);
   const yes = worst?.severity === "warning" ? "Yes, with warnings." : diagnosis.failure ? "Unknown." : "Yes.";
   const verdict = trouble
     ? [h("b.bad", {}, "No. "), plain(trouble)]

@@ -5,6 +5,7 @@ import { post } from "./api.js";
 import { escaped, plain } from "./bytes.js";
 import { diff, SIGN } from "./diff.js";
 import { download, fill, h } from "./dom.js";
+import { withControls } from "./errors.js";
 import { count, labelOf, num } from "./format.js";
 import { DECODE, maskable, plannedBody } from "./objects.js";
 import { readKey } from "./revisions.js";
@@ -104,7 +105,13 @@ export const reviewOf = ({ warnings, warnings_omitted: omitted = 0, dangers }) =
       omitted > 0 && `, of which ${num(omitted)} are not listed`,
     ),
     warnings.map(w =>
-      h("p", {}, w.key && [h("b", {}, nameOf(w)), ": "], plain(w.text), w.danger && h("b.bad", {}, ` (${w.danger})`)),
+      h(
+        "p",
+        {},
+        w.key && [h("b", {}, nameOf(w)), ": "],
+        plain(withControls(w.text)),
+        w.danger && h("b.bad", {}, ` (${w.danger})`),
+      ),
     ),
     dangers?.map(name => checkbox(`Accept the danger ${name}`, null, { required: true })),
   );

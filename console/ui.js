@@ -216,9 +216,9 @@ export function follow(el, reload, { every, isHeld, hasChanged } = {}) {
   }
   async function check(isUrgent) {
     if (isUrgent) restsUntil = 0;
-    isDirty ||= isUrgent || Boolean(every) || pulse.revision !== revision;
+    isDirty ||= isUrgent || (!every && pulse.revision !== revision);
     // Redrawing a pressed button would swallow the click.
-    if (!isDirty || isBusy || (!isUrgent && el.matches(":active"))) return;
+    if (!(isDirty || every) || isBusy || (!isUrgent && el.matches(":active"))) return;
     const start = Date.now();
     if (start < restsUntil) return !every && restsUntil - start > 3000 && admit();
     [revision, isDirty, isBusy, restsUntil] = [pulse.revision, false, true, null];
