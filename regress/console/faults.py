@@ -10,14 +10,20 @@ import contextlib
 import os
 import subprocess
 import sys
+import tempfile
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "lib"))
 
+import authtest
+import jwt
+import openidtest
 import outagetest
 import storetest
 import t4test
 from clustertest import Cluster, wait_for
 from consoletest import TAP, Console, expect, open_browser
+from cryptography.hazmat.primitives.asymmetric import ec
 from resttest import Rest
 from screens import DESKTOP, PHONE, SHOTS
 from shop import checked, put
@@ -79,6 +85,15 @@ def outages(browser):
                 tab.page.screenshot(path=SHOTS / ("frozen-%d.png" % size["width"]))
                 server.resume()
                 tab.shows("healthy", "td")
+        with tab.test("a server that waits for a leader is not called healthy, even before it has an alarm"):
+            waiting = api.get("/status") | {"state": "waiting", "clustered": True}
+            tab.page.set_viewport_size(PHONE)
+            with tab.faking("GET", "/status", 200, waiting):
+                tab.open("overview")
+                tab.shows("is waiting for a leader", ".big:has(.bad)")
+                tab.shows("No leader", "#pulse")
+            tab.shows("accepts writes")
+            tab.page.set_viewport_size(DESKTOP)
         with tab.test("a watch misses nothing across a restart"):
             tab.open("watch", prefix="w")
             tab.shows("Live")
@@ -97,6 +112,19 @@ def outages(browser):
             tab.shows("There are no users")
             checked(api.post("/users", {"name": "newcomer"}))
             tab.shows("newcomer", "td")
+        with tab.test("a view that was slow to reload does not call itself out of date"):
+            assert tab.page.evaluate("""async () => {
+              const [{ checkViews, follow }, { sleep }] = await Promise.all([import("./ui.js"), import("./api.js")]);
+              const view = document.body.appendChild(document.createElement("div"));
+              let finish;
+              follow(view, () => new Promise(done => { finish = done; }), { every: 1 });
+              for (; !finish; await sleep(0)) checkViews();
+              checkViews();
+              finish();
+              await sleep(0);
+              view.remove();
+              return view.textContent;
+            }""") == ""
         with tab.test("selected text stays, and the page says that it is out of date"):
             tab.find("td b").select_text()
             checked(api.post("/users", {"name": "another"}))
@@ -248,9 +276,36 @@ def certificate(browser):
                 tab.shows("root", ".user")
 
 
+def openid(browser):
+    key, issuer = ec.generate_private_key(ec.SECP256R1()), "https://id.example.com"
+    claims = {"iss": issuer, "aud": "t4", "sub": "ann", "groups": ["Operators"]}
+
+    def paste(seconds_left):
+        tab.fill("Token", jwt.encode(claims | {"exp": int(time.time()) + seconds_left}, key, "ES256"))
+        tab.press("Enter")
+
+    with tempfile.TemporaryDirectory() as scratch:
+        plugin = openidtest.Plugin(TAP, scratch)
+        openidtest.replace(plugin.keys, jwt.algorithms.ECAlgorithm.to_jwk(key.public_key()))
+        openidtest.replace(plugin.roles, "root groups Operators")
+        flags = ["--bcrypt-cost=4", "--auth-plugin=rbac,openid", "--plugin-dir=" + plugin.folder, *plugin.options(issuer)]
+        with t4test.T4(flags).start() as server, tab_of(browser, server) as tab:
+            authtest.enable(server)
+            with tab.test("an OpenID token logs in unless it has expired, and its writes have its name"):
+                tab.open("keys")
+                tab.click("With a token", "radio")
+                paste(-3600)
+                tab.shows("The server does not accept this token", "dialog")
+                paste(3600)
+                tab.find(".moment").get_by_role("button", name="New key").click()
+                tab.fill("Key", "signed")
+                tab.click("Create key")
+                tab.shows("openid:ann via console", ".facts")
+
+
 def main():
     with open_browser() as browser:
-        for part in (outages, bucket_outage, risks, failover, certificate):
+        for part in (outages, bucket_outage, risks, failover, certificate, openid):
             if part.__name__ in sys.argv or len(sys.argv) == 1:
                 part(browser)
     TAP.done()

@@ -5,10 +5,14 @@ Each part has a new server of its own.
 SPDX-License-Identifier: Apache-2.0
 """
 
+import contextlib
 import functools
 import json
+import os
+import pathlib
 import random
 import re
+import statistics
 
 import t4test
 from consoletest import TAP, expect
@@ -241,10 +245,7 @@ def editor(ui, api):
     for name, half in (("short lines", lines), ("binary", noise)):
         with ui.test("a megabyte of %s is shown whole, and edited in the middle" % name):
             put(api, "large", half + b"needle" + half)
-            for tab, selector in (("edit", "textarea"), ("value", ".value")):
-                ui.open("keys", key="plain", tab="history")
-                ui.shows("Created", ".versions")
-                TAP.diag("%s: the %s tab opened in %d ms" % (name, tab, ui.page.evaluate(TIME_TO_OPEN, [tab, selector])))
+            ui.open("keys", key="large")
             ui.shows("needle" if half is lines else "100000  ", ".value .part")
             ui.find(".tabs").get_by_role("link", name="Edit").click()
             assert len(ui.find("textarea").input_value()) < 70000
@@ -272,6 +273,37 @@ def editor(ui, api):
         ui.open("keys", prefix="n/")
         expect(ui.find(".row .name")).to_have_count(len(names))
         assert ui.find(".row .name").all_text_contents() == list(names.values())
+
+
+def cpu_ms(pid):
+    """Of the running processes below this one, which are the servers, the browser and its driver."""
+    total = 0
+    for children in pathlib.Path("/proc/%s/task" % pid).glob("*/children"):
+        with contextlib.suppress(OSError):  # it has ended
+            for child in children.read_text().split():
+                ticks = pathlib.Path("/proc/%s/stat" % child).read_text().rpartition(")")[2].split()[11:13]
+                total += 1000 * sum(map(int, ticks)) // os.sysconf("SC_CLK_TCK") + cpu_ms(child)
+    return total
+
+
+@on_new_server
+def speed(ui, api):
+    """Prints how long a megabyte takes to appear. Only the CPU time means anything on a busy machine."""
+    def measure(tab, selector):
+        ui.open("keys", key="small", tab="history")
+        ui.shows("Created", ".versions")
+        before = cpu_ms(os.getpid())
+        return ui.page.evaluate(TIME_TO_OPEN, [tab, selector]), cpu_ms(os.getpid()) - before
+
+    put(api, "small", "")
+    for name, value in {"short lines": "1\n" * 500000, "one line": "word " * 200000, "Japanese": "日本語の文\n" * 62500,
+                        "JSON": json.dumps([{"id": 10000 + i, "name": "item"} for i in range(32258)]),
+                        "binary": random.Random(2).randbytes(1000000)}.items():
+        with ui.test("a megabyte of %s opens" % name):
+            put(api, "large", value)
+            for tab, selector in (("value", ".value"), ("edit", "textarea")):
+                wall, cpu = map(statistics.median, zip(*(measure(tab, selector) for _ in range(3))))
+                TAP.diag("%s, %s tab: %d ms, and %d ms of CPU time" % (name, tab, wall, cpu))
 
 
 @on_new_server
@@ -609,5 +641,5 @@ def searching(ui, api):
         expect(ui.find(".marks title").last).to_have_text(re.compile("Big Deploy"))
 
 
-PARTS = [consent, comparison, editor, present, scripting, searching, on_new_server(second_look),
+PARTS = [consent, comparison, editor, speed, present, scripting, searching, on_new_server(second_look),
          on_new_server(second_look_in_format_6, ["--data-format=6"]), moving_targets]

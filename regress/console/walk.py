@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """walk.py - uses the whole console as a person does, against real servers: `make check-console`.
 
-Arguments select parts by name. Screenshots go to console-shots in the build directory.
+Arguments name the parts to run, in that order. Screenshots go to console-shots in the build directory.
 
 SPDX-License-Identifier: Apache-2.0
 """
@@ -27,10 +27,12 @@ import values
 from clustertest import Cluster
 from consoletest import IS_FIREFOX, TAP, Console, expect, open_browser
 from fleettest import Fleet
+from jobs import jobs
 from kube import BLOG, BLOG_SECRET, HOSTILE, SECRET, WEB, Kube
 from resttest import Rest, key_path
 from screens import AUDIT, DESKTOP, PHONE, SHOTS, WIDE, another_tab, look_at
 from shop import COUNTRIES, PAYMENT, Shop, checked, payment, put, put_all
+from storetest import until
 
 BANNER, FLAG = "/config/banner.txt", "/config/flags/new-basket.json"
 OWN_FLAGS = ("--listen=", "--data-dir=", "--metrics-addr=")  # a test's server has its own
@@ -47,6 +49,7 @@ def looks(ui, shop):
              "past": ("keys", {"prefix": "/config/tax/", "at": then, "key": "/config/tax/de.json"}, "root via"),
              "history": ("keys", {"prefix": "/config/checkout/", "key": PAYMENT, "tab": "history"}, "timeout: 30s"),
              "changes": ("changes", {"from": then, "key": PAYMENT}, "timeout: 30s"),
+             "preview": ("changes", {"from": then, "prefix": "/config/checkout/"}, "Lines with", "Restore this prefix"),
              "branches": ("branches", {"b": "spring-sale"}, "timeout: 45s"),
              "watch": ("watch", {}, "Live"), "durability": ("durability", {}, "Branch from here"),
              "members": ("members", {}, "/stock/sku"), "log": ("log", {}, "starting"),
@@ -134,16 +137,13 @@ def the_way_back(ui, shop):
         ui.click("Restore this prefix")
         ui.click("Restore")
         ui.shows("Restored 11 keys", "#toast")
-    with ui.test("if the server refuses an undo, Undo restores the keys"):
-        undo = re.compile("/undo")
-        ui.page.route(undo, lambda route: route.fulfill(status=400, json={}))
+    with ui.test("if the server refuses an undo, Undo restores the keys"), ui.faking("POST", "/undo", 400):
         ui.open("changes", key=PAYMENT, **{"from": before_mistake(shop)})
         ui.find(".detail .primary").click()
         ui.click("Restore")
         ui.shows("Restored 1 key", "#toast")
         ui.click("Undo")
         ui.shows("Undone", "#toast")
-        ui.page.unroute(undo)
         assert shop.value(PAYMENT).decode() == payment("3s")
     with ui.test("a moment before the history is an error, not an empty list"):
         ui.open("keys", at="2001-01-01T00:00:00Z")
@@ -179,10 +179,9 @@ def editing(ui, shop):
     with ui.test("a lost response is reported as an unknown outcome"):
         ui.click("Delete")
         ui.shows("7777", "dialog")
-        ui.page.route("**/keys/*", lambda route: (route.fetch(), route.abort()) if route.request.method == "DELETE" else route.fallback())
-        ui.click("Delete key")
-        ui.shows("may or may not have taken effect", "dialog")
-        ui.page.unroute("**/keys/*")
+        with ui.faking("DELETE", "/keys/"):
+            ui.click("Delete key")
+            ui.shows("may or may not have taken effect", "dialog")
 
 
 def hostile_data(ui, shop):
@@ -231,8 +230,11 @@ def hostile_data(ui, shop):
             ui.shows(text, ".value")
     with ui.test("the browser refuses markup, even from the console's own code"):
         assert ui.page.evaluate("() => { try { document.body.innerHTML = '<b>'; } catch { return true; } }")
+        refusal = re.compile("TrustedHTML|require-trusted-types")
+        # The browser reports it later. A call into the page lets Playwright handle that event.
+        assert until(lambda: ui.page.evaluate("true") and any(map(refusal.search, ui.complaints)))
         ui.shows("Keys")
-        ui.complaints[:] = [text for text in ui.complaints if not re.search("TrustedHTML|require-trusted-types", text)]
+        ui.complaints[:] = [text for text in ui.complaints if not refusal.search(text)]
 
 
 def branches(ui, shop):
@@ -603,6 +605,7 @@ def bringing_back(tab, kube):
         tab.click("Bring back Namespace shop")
         tab.shows("Deployment 1", ".kinds")
         tab.shows("Service shop/web", ".warnings")
+        expect(tab.find(".warnings")).not_to_contain_text(re.compile("--print|t4 undo"))
         expect(tab.find("dialog h2")).to_be_in_viewport()
         tab.click("Bring back")
         danger = tab.page.get_by_label("Accept the danger address-taken")
@@ -755,14 +758,11 @@ def databases(ui, catalog):
         ui.shows("Ended the alarms", "#toast")
         assert not catalog.get("/databases/full").get("alarms")
         checked(catalog.post("/databases/full:detach"))
-    with ui.test("if the checks fail, the list still works, and no page claims health"):
-        checks = re.compile("/diagnosis")
-        ui.page.route(checks, lambda route: route.fulfill(status=429, json={}))
+    with ui.test("if the checks fail, the list still works, and no page claims health"), ui.faking("GET", "/diagnosis", 429):
         for page, text in (("overview", "Unknown."), ("databases", "team=<b>shop")):
             ui.open(page)
             ui.shows(text)
             ui.shows("The health checks could not run")
-        ui.page.unroute(checks)
     with ui.test("a database sleeps and wakes"):
         checked(catalog.post("/databases/blue:wake"))
         ui.open("databases", d="blue")
@@ -921,18 +921,20 @@ def standby(ui, _shop):
 
 
 PARTS = [looks, keyboard, the_way_back, editing, hostile_data, branches, own_branch, scripts, durability, limited_user,
-         new_server, follower, voters, kubernetes, many_keys, fleet, large_fleet, standby, *values.PARTS]
+         new_server, jobs, follower, voters, kubernetes, many_keys, fleet, large_fleet, standby, *values.PARTS]
 
 
 def main():
+    by_name = {part.__name__: part for part in PARTS}
+    chosen = [by_name[name] for name in sys.argv[1:]] or PARTS
     with contextlib.closing(Shop()) as shop, open_browser() as browser:
         ui = Console(browser, shop.server, permissions=["clipboard-read", "clipboard-write"])
         ui.open("overview")
         ui.log_in("maria", "pw")
         ui.shows("Is it healthy?")
-        for part in PARTS:
-            if part.__name__ in sys.argv or len(sys.argv) == 1:
-                part(ui, shop)
+        for part in chosen:
+            ui.open("nowhere")  # an open page would keep reading while a part uses another tab
+            part(ui, shop)
     TAP.done()
 
 

@@ -45,6 +45,15 @@ FIREFOX_NOISE = (
     "sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCOT+SmwNZWA=",
     # Leaving a page aborts its requests on purpose.
     "AbortError: The operation was aborted")
+FAKE = """([method, path, status, body]) => {
+  const real = globalThis.realFetch = fetch;
+  globalThis.fetch = async (url, options) => {
+    if (options.method !== method || !url.startsWith(`../t4/v1${path}`)) return real(url, options);
+    if (status) return Response.json(body, { status });
+    await real(url, options);
+    throw new TypeError("The response is lost");
+  };
+}"""
 
 sys.path[:0] = glob.glob(os.path.join(TOOLS + "-firefox" * IS_FIREFOX, "lib", "python*", "site-packages"))
 try:
@@ -125,6 +134,18 @@ class Console:
                                 repr(self.find("main, dialog, #toast").all_inner_texts())[:2000]]
         TAP.ok(not self.complaints, name, *self.complaints)
         self.complaints.clear()
+
+    @contextlib.contextmanager
+    def faking(self, method, path, status=None, body=None):
+        """Answers these requests itself. Without a status, the server gets them, and its response is lost.
+
+        In Firefox, route() holds up every request, and WebDriver BiDi keeps one blocked after its intercept is removed.
+        """
+        self.page.evaluate(FAKE, [method, path, status, body or {}])
+        try:
+            yield
+        finally:
+            self.page.evaluate("() => { globalThis.fetch = realFetch; }")
 
     def open(self, page, **query):
         """Opens the page afresh, so that nothing on the screen is left from an earlier step."""
