@@ -92,6 +92,30 @@ def former_voter_meets_old_lock(d):
     yield advice_keeps(d, ""), "and the advice ends in a database that serves"
 
 
+@case("lock", hosted="branch")
+def members_wait_for_witness(d):
+    east = d.world.primary
+    *others, witness = east.machines
+    lock, = Path(path_of(east.store)).glob("branches+/*/leader-lock")
+    d.must("three members", lambda: all(serves(d, m, "preview") for m in east.machines) and lock.read_bytes().count(b"\nmember ") == 3)
+    with d.frozen():
+        copy_tree(lock.parent, old := d.world.new_name("old"))
+    for machine in others:
+        machine.kill()
+    for _ in range(3):  # an election must not be enough to reach the lock's counter again
+        d.must("a write of its own", lambda: serves(d, witness) and serves(d, witness, "preview"))
+        d.must("no members", lambda: not any(b"\nmember " in path.read_bytes() for path in Path(path_of(east.store)).rglob("leader-lock")))
+        witness.stop()
+        witness.start()
+    witness.kill()
+    empty(lock.parent)
+    shutil.copytree(old, lock.parent, dirs_exist_ok=True)
+    east.start()
+    d.must("the refusals", lambda: d.ledger.write(others[0], "preview") or witness.last_log().count("is older than this data directory") > 5)
+    yield "has refused the store" in others[0].last_log() + others[1].last_log(), "members wait for a running one that has seen a newer store"
+    yield advice_keeps(d, "preview"), "and the advice keeps its writes"
+
+
 @case("single", hosted="fleet", seal=True)
 def checkpoint_of_another_history(d):
     """It was on its way while the store was set back, and its files have names from another seal."""

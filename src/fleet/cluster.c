@@ -532,16 +532,17 @@ on_hello(struct fleet_cluster *c, struct fleet_peer *p, enum fleet_channel chann
             link_say_open(l, p->id, channel, 0);
 }
 
-/* Returns true if the database is opening here now. */
-static bool
+/* Returns what a peer that waits for this server should hear, or 0. */
+static enum say
 wake_for_peer(struct fleet_cluster *c, const char *name)
 {
-    bool is_leaving;
+    bool is_leaving, is_opening, doubts_store = false;
 
     mutex_lock(&c->lock);
     is_leaving = c->leave_until_ns != 0;
     mutex_unlock(&c->lock);
-    return !is_leaving && table_wake_for_peer(c->fleet, name);
+    is_opening = !is_leaving && table_wake_for_peer(c->fleet, name, &doubts_store);
+    return doubts_store ? SAY_WITNESS : is_opening ? SAY_OPENING : 0;
 }
 
 static void
@@ -578,6 +579,7 @@ fleet_peer_message(struct fleet *f, struct fleet_address from, struct t4_slice b
 {
     struct fleet_cluster *c = f->cluster;
     struct fleet_link *l;
+    enum say answer;
     struct said m;
 
     if (!said_decode(bytes, &m)) {
@@ -597,8 +599,8 @@ fleet_peer_message(struct fleet *f, struct fleet_address from, struct t4_slice b
     l = take_link(c, from.stream);
     /* We look the name up ourselves, so a peer cannot bring back a removed database. */
     if (m.kind == SAY_OPEN && m.number == 0 && from.channel == FLEET_REPLICATION &&
-        wake_for_peer(c, m.name) && l == NULL)
-        cluster_say(c, from, SAY_OPENING, m.session, slice_str(""));
+        (answer = wake_for_peer(c, m.name)) != 0 && l == NULL)
+        cluster_say(c, from, answer, m.session, slice_str(""));
     if (l != NULL) {
         const struct log_sink *sink = log_set_sink(&l->instance->sink);
 

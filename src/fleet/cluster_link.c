@@ -336,6 +336,8 @@ link_receive(struct fleet_link *l, struct fleet_address from, const struct said 
     } else if (m->kind == SAY_OPENING && m->number == l->session) {
         if (cluster_awaits_opening(l, from.peer))
             node_cluster_await_peer(l->instance->node, from.peer);
+    } else if (m->kind == SAY_WITNESS && m->number == l->session) {
+        node_cluster_await_witness(l->instance->node, from.peer);
     } else if (m->number == l->session &&
                hear(l, from, m->kind == SAY_REPORT ? &m->body : NULL)) {
         switch (m->kind) {

@@ -39,7 +39,8 @@ enum say {
     /* In a database's stream.  The number is that of the question. */
     SAY_ASK_LEAD,
     SAY_LEADING,
-    SAY_SUSPECT /* in the server's stream */
+    SAY_SUSPECT, /* in the server's stream */
+    SAY_WITNESS  /* like SAY_OPENING */
 };
 
 struct said {

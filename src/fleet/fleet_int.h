@@ -87,10 +87,11 @@ struct fleet_database {
     uint64_t used_ns;                         /* [lock] or when it closed */
     uint64_t patience_ns;                     /* [lock] idle time before it sleeps */
 
-    struct error *failure;     /* [lock] why it failed, or is closing in order to fail */
-    char *last_failure;        /* [lock] its message, until it is awake again */
-    char *wait_reason;         /* [lock] why it is waking without a leader; or NULL */
-    bool has_forked;           /* [lock] a divergent tail, until it is awake again */
+    struct error *failure; /* [lock] why it failed, or is closing in order to fail */
+    char *last_failure;    /* [lock] its message, until it is awake again */
+    char *wait_reason;     /* [lock] why it is waking without a leader; or NULL */
+    bool doubts_store; /* [lock] its directory contradicted the store at the last try */
+    bool has_forked;   /* [lock] a divergent tail, until it is awake again */
     _Atomic bool has_bad_file; /* it failed for that, and still has that directory */
     _Atomic bool is_damaged;   /* damage in its directory has stopped its last opening */
     uint32_t n_failures;       /* [lock] in a row */
@@ -326,7 +327,7 @@ bool table_must_close(struct fleet_database *d);
 /* Wakes it without a request. */
 void table_wake(struct fleet *f, const char *name);
 /* The same, and it counts as a use.  Returns true if it is opening now. */
-bool table_wake_for_peer(struct fleet *f, const char *name);
+bool table_wake_for_peer(struct fleet *f, const char *name, bool *doubts_store);
 /* Commits to opening the database.  Returns false if it must close instead. */
 bool table_commit_to_open(struct fleet_database *d);
 /* Its clustered node may serve clients. */

@@ -246,6 +246,7 @@ set_last_failure(struct fleet_database *d, const struct error *error)
 {
     mem_free(d->last_failure);
     d->last_failure = error != NULL ? mem_strdup(error->message) : NULL;
+    d->doubts_store = error != nullptr && error->cause == CAUSE_WRONG_DIRECTORY;
     d->has_forked =
         error != NULL && (d->has_forked || error->cause == CAUSE_DIVERGENT_TAIL);
 }
@@ -654,7 +655,7 @@ table_wake(struct fleet *f, const char *name)
 /* --- for the other servers ---------------------------------------------------------- */
 
 bool
-table_wake_for_peer(struct fleet *f, const char *name)
+table_wake_for_peer(struct fleet *f, const char *name, bool *doubts_store)
 {
     struct fleet_database *d;
     bool is_opening;
@@ -667,6 +668,7 @@ table_wake_for_peer(struct fleet *f, const char *name)
     d->n_pins++;
     advance(d);
     d->n_pins--;
+    *doubts_store = d->doubts_store;
     is_opening = d->state == FLEET_WAKING || (!f->is_started && d->must_wake);
     advance(d);
     mutex_unlock(&f->lock);

@@ -87,6 +87,8 @@ void node_peer_receiving(struct node *n, uint64_t peer);
 
 /* The peer is opening its node.  If we wait for its log, --member-wait starts again. */
 void node_cluster_await_peer(struct node *n, uint64_t peer);
+/* The same for a peer that refuses the store, unless the operator has given it up. */
+void node_cluster_await_witness(struct node *n, uint64_t peer);
 
 struct node_cluster_view {
     uint64_t leader, term; /* leader 0: no server is known to accept writes */

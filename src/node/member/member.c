@@ -101,6 +101,11 @@ explain_comparing(const struct member *m, char *out, size_t size)
                                         : "its own disk may be out of date");
         /* A part of the URL may be that of another database. */
         buffer_append_text(&text, text.len + strlen(url) < size ? url : "URL");
+    } else if (m->witness != 0) {
+        buffer_printf(&text,
+                      "; member %" PRIx64
+                      " has refused the store, and may have later writes; " RECOVER_HINT,
+                      m->witness);
     } else {
         buffer_printf(&text, "; after --member-wait it goes on, and revisions jump");
     }
@@ -813,6 +818,20 @@ node_peer_receiving(struct node *n, uint64_t peer)
         m->heard_at = c->now;
     }
     mutex_unlock(&m->lock);
+}
+
+void
+node_cluster_await_witness(struct node *n, uint64_t peer)
+{
+    struct member *m = n->core.member;
+    bool is_given_up;
+
+    mutex_lock(&m->lock);
+    is_given_up = m->machine.set.inc[SELF] == CLUSTER_GIVEN_UP;
+    m->witness = is_given_up ? 0 : peer;
+    mutex_unlock(&m->lock);
+    if (!is_given_up)
+        node_cluster_await_peer(n, peer);
 }
 
 void

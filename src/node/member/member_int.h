@@ -134,6 +134,7 @@ struct member {
     _Atomic uint64_t leader;        /* as in the view */
     _Atomic uint64_t on_all_voters; /* as their leader knows it; else UINT64_MAX */
     _Atomic bool leader_lacks_store;
+    uint64_t witness; /* [lock] a peer that we wait for, and that refuses the store */
     _Atomic bool is_stalled;  /* node_is_stalled() */
     _Atomic bool is_applying; /* the log thread or its borrower does */
     struct catchup catchup;

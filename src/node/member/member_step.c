@@ -508,6 +508,7 @@ member_update_view(struct member *m)
     }
     is_ready = m->has_caught_up && ((follows && !m->is_stalled) || leads);
     m->may_serve |= is_ready;
+    m->witness = is_ready ? 0 : m->witness;
     if (is_ready && !m->is_ready)
         m->core->erasure->has_served = true;
     if (leader != 0 && m->counted_term != c->term) {
