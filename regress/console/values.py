@@ -543,7 +543,8 @@ def moving_targets(ui, _shop):
             ui.open("changes", **{"from": first})
             ui.click("Undo changes")
             ui.shows("third", "dialog")
-            ui.fill("Only objects with these labels", "!absent")
+            # In Firefox, fill() sets the value by script, so leaving the field would not count as a change.
+            ui.page.get_by_label("Only objects with these labels").press_sequentially("!absent")
             ui.find("dialog .primary").hover()
             old = ui.find("dialog .consent > p").first.element_handle()
             ui.page.mouse.down()
