@@ -11,6 +11,7 @@ clang-tidy takes minutes, so only there does it also read the files that are as 
 SPDX-License-Identifier: Apache-2.0
 """
 
+import concurrent.futures
 import os
 import re
 import shutil
@@ -29,6 +30,7 @@ TAP = t4test.Tap()
 TOP = os.path.abspath(os.path.join(HERE, "..", ".."))
 TOOLS = os.path.join(t4test.BUILD_DIR, "linters")
 PROGRESS = re.compile(r"^(\[\d+/\d+\] Processing file .*|\d+ warnings? generated\.)\n", re.M)  # of clang-tidy
+JOBS = 3
 C_FOLDERS = ["src", "plugins", "regress", "contrib"]
 
 
@@ -140,8 +142,13 @@ def check(name, version, source, call, tree, fault):
         shutil.copy(os.path.join(TOP, ".clang-format"), folder)
         status, said = run(call([path]))
     TAP.ok(status != 0 and fault[0] in said, name + " finds a fault", status, said)
-    status, said = run(call(tree()))
-    TAP.ok(status == 0 and said == "", name + " finds nothing in the tree", *said.split("\n")[:60])
+    # One process alone would still be running when all other tests have ended.
+    paths = tree()
+    parts = [paths[n::JOBS] for n in range(JOBS)] if len(paths) >= JOBS else [paths]
+    with concurrent.futures.ThreadPoolExecutor(JOBS) as pool:
+        statuses, outputs = zip(*pool.map(run, map(call, parts)), strict=True)
+    said = "".join(outputs)
+    TAP.ok(not any(statuses) and said == "", name + " finds nothing in the tree", *said.split("\n")[:60])
 
 
 def check_go():

@@ -4,6 +4,7 @@
 SPDX-License-Identifier: Apache-2.0
 """
 
+import concurrent.futures
 import os
 import subprocess
 import sys
@@ -37,8 +38,14 @@ if not os.path.exists(SIMULATION):
 standby = simulate("--standby=1", "--rate=1", "--servers=1", "--count=1", "--only=crash,restore")
 tap.ok(standby.returncode == 0 and "verified puts in a standby" in standby.stdout, "every state of a standby's store is valid", standby.stdout)
 
-with tempfile.NamedTemporaryFile() as record:
-    def passes(name, proofs, first, count, *words):
+# One simulation at a time would still be running when all other tests have ended.
+with tempfile.NamedTemporaryFile() as record, concurrent.futures.ThreadPoolExecutor(2) as pool:
+    checks = []
+
+    def passes(name, *arguments):
+        checks.append((name, pool.submit(search, *arguments)))
+
+    def search(proofs, first, count, *words):
         """Runs that many seeds, and then more until each of the proofs has appeared in a summary."""
         done = simulate(f"--messages={record.name}", f"--first={first}", f"--count={count}", *words)
         said = done.stdout
@@ -47,7 +54,7 @@ with tempfile.NamedTemporaryFile() as record:
                 break
             done = simulate(f"--messages={record.name}", f"--first={seed}", "--count=1", *words)
             said += done.stdout
-        tap.ok(done.returncode == 0 and all(proof in said for proof in proofs), name, done.stdout, done.stderr)
+        return done, [proof for proof in proofs if proof not in said]
 
     # Fixed numbers of seeds give every machine the same answer. Few requests leave more time for faults.
     passes("seeds of all kinds pass", ["checked locks", "checked restores"], 1, 8, "--losses=25")
@@ -61,6 +68,9 @@ with tempfile.NamedTemporaryFile() as record:
            "--rate=2", "--outside=1", "--servers=1", "--only=gc,checkpoint,compact,flaky-store")
     passes("when doctor is content, the next failure costs what the guide says",
            ["lasting faults that doctor reported", "promises tested"], 4000, 6, "--rate=2", "--promise=1")
+    for name, check in checks:
+        done, missing = check.result()
+        tap.ok(done.returncode == 0 and not missing, name, done.stdout, done.stderr)
     if not tap.failed and "-fsanitize" not in Path(t4test.BUILD_DIR, "build.flags").read_text():
         # Unlucky seeds only need more seeds. A fault that is no longer injected stays missing.
         first, more = 10, standby
