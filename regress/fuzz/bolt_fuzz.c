@@ -73,6 +73,7 @@ load_all(struct snapshot_file *f)
     struct sst_source source;
     struct t4_slice key, value;
     struct error error;
+    struct version v;
     struct load *l;
     t4_status status = snapshot_status(f, scratch_parent(), &sum, &error);
 
@@ -92,6 +93,9 @@ load_all(struct snapshot_file *f)
             stop_at("records do not ascend");
         if (!record_verify(key, value))
             stop_at("a record without its checksum");
+        if (!record_value_decode(value, &v) ||
+            v.flags == (VERSION_TOMBSTONE | VERSION_BY_TRIGGER))
+            stop_at("a record with impossible flags");
         buffer_clear(&last);
         buffer_append_slice(&last, key);
     }
@@ -104,8 +108,10 @@ load_all(struct snapshot_file *f)
 static void
 try_file(struct memory_file *m)
 {
-    struct snapshot_file f = {
-        .env = &m->env, .file = memory_file_of(m), .bytes = m->bytes.len};
+    struct snapshot_file f = {.env = &m->env,
+                              .file = memory_file_of(m),
+                              .bytes = m->bytes.len,
+                              .keeps_marks = true};
     struct error error;
     t4_status status = bolt_reader_open(&m->env, f.file, f.bytes, &f.reader, &error);
 
@@ -216,6 +222,9 @@ make_file(struct memory_file *m)
     if (key[7] > 0)
         put(w, "finishedCompactRev", 18, key, 17);
     put(w, "storageVersion", 14, "3.6.0", 5);
+    bucket(w, "t4TriggerMarks");
+    for (key[7] = 1; key[7] < n + 4; key[7] += (uint8_t)(1 + chance(3)))
+        put(w, key, 17, "", 0);
     if (bolt_writer_finish(w, &size, NULL) != T4_OK || size != m->bytes.len)
         stop_at("a file is refused");
     bolt_writer_free(w);

@@ -27,7 +27,7 @@ static const char ndjson[] =
     "\"roles\":[{\"name\":\"root\"},{\"name\":\"r\"}]}\n"
     "{\"type\":\"lease\",\"id\":\"1f\",\"ttl\":9,\"remaining\":5}\n"
     "{\"type\":\"put\",\"revision\":3,\"key\":\"k\",\"value_base64\":\"AA==\",\"create_"
-    "revision\":2,\"version\":2,\"lease\":\"1f\"}\n"
+    "revision\":2,\"version\":2,\"lease\":\"1f\",\"by_trigger\":true}\n"
     "{\"type\":\"delete\",\"revision\":4,\"sub\":1,\"key\":\"k\"}\n"
     "{\"type\":\"end\",\"records\":6}\n";
 

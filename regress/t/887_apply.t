@@ -210,6 +210,22 @@ def links(main):
         fails(ask(main, "apply", path, "--prefix=l/", "--dry-run"), key, f"{path} of a Kubernetes volume is read", 0)
 
 
+def copies(main, text):
+    def pruned(*flags, imports=None):
+        with Family() as family:
+            if imports:
+                must(family.run("import", imports))
+            changed = outcome(family.start("main", *flags), text, "m/", "--prune")["changes"]
+            return [x["key"] for x in changed]
+
+    by_hand = ["m/log/by hand", "m/stale"]
+    must(ask(main, "snapshot", "save", "m.db"))
+    TAP.equal(pruned("--from-snapshot=" + os.path.abspath("m.db")), by_hand, "after a start from a snapshot, --prune still spares the triggers' keys")
+    must(ask(main, "export", "--prefix=m/", "m.ndjson"))
+    TAP.equal(pruned(imports="m.ndjson"), by_hand, "and after an import of NDJSON")
+    TAP.ok("m/count" in pruned("--from-snapshot=" + os.path.abspath("m.db"), "--data-format=6"), "data format 6 gets no marks, which 0.6.0 could not read")
+
+
 def maintained(main):
     if not HAS_LUA:
         return
@@ -226,6 +242,7 @@ def maintained(main):
     c = main.client
     status, said = ask(main, "export", "--prefix=m/", "--format=json", "-")
     TAP.ok(status == 0 and "Exported 4 keys" in said and "5 that triggers" in said and "count" not in said, "an export leaves out what triggers maintain", said)
+    copies(main, text)
     TAP.equal([x["key"] for x in outcome(main, text, "m/", "--prune")["changes"]], ["m/log/by hand", "m/stale"], "and so does --prune, also after a compaction")
     TAP.equal(outcome(main, "count: 7\n", "m/")["updated"], 1, "a file can still name such a key")
 

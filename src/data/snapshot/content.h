@@ -28,8 +28,9 @@ t4_status snapshot_read(struct snapshot_file *f, struct snapshot_content *out,
 /* Counts the records of a bucket.  A missing bucket has none. */
 t4_status snapshot_count(struct snapshot_file *f, const char *bucket, uint64_t *n,
                          struct error *error);
-/* Writes a snapshot and its hash into an empty file, without syncing it. */
-[[nodiscard]] t4_status snapshot_create(struct env *env, struct env_file *file,
+/* Writes a snapshot and its hash into an empty file, without syncing it.  dir: for temporary files. */
+[[nodiscard]] t4_status snapshot_create(struct env *env, const char *dir,
+                                        struct env_file *file,
                                         const struct snapshot_content *content,
                                         struct error *error);
 

@@ -43,6 +43,8 @@ struct load {
     int64_t revision, compacted;
     int64_t saved_revision; /* before any jump */
     uint64_t n_records;
+    struct bolt_reader *marks; /* reads the trigger marks in step with the bucket `key` */
+    struct t4_slice mark;      /* its current key; empty: no more */
     struct loaded_accounts accounts;
     struct accounts *decoded_accounts; /* only for snapshot_read() */
     struct catalog *catalog;
@@ -246,6 +248,39 @@ encode_record(struct load *l, struct t4_slice ikey, const struct version *v)
     record_value_encode(&l->value, buffer_slice(&l->key), v);
 }
 
+static t4_status
+next_mark(struct load *l, struct error *error)
+{
+    struct t4_slice value;
+    t4_status status = bolt_reader_next(l->marks, &l->mark, &value, error);
+
+    if (status == T4_OK && (l->mark.len != REVISION_BYTES || value.len != 0))
+        return error_set(error, T4_E_CORRUPT,
+                         "the bucket " BUCKET_TRIGGER_MARKS
+                         " is damaged, or from a newer t4");
+    if (status != T4_OK)
+        l->mark.len = 0;
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+/* Goes to the first version and the first mark.  NOTFOUND: the bucket `key` is missing. */
+static t4_status
+rewind_versions(struct load *l, struct error *error)
+{
+    struct snapshot_file *f = l->f;
+    t4_status status = T4_OK;
+
+    if (l->marks == nullptr)
+        status = bolt_reader_open(f->env, f->file, f->bytes, &l->marks, error);
+    if (status == T4_OK)
+        status = bolt_reader_bucket(l->marks, BUCKET_TRIGGER_MARKS, error);
+    if (status == T4_OK)
+        status = next_mark(l, error);
+    if (status != T4_OK && status != T4_E_NOTFOUND)
+        return status;
+    return bolt_reader_bucket(f->reader, BUCKET_KEY, error);
+}
+
 /*
  * Reads the next version.  A record without any value belongs to no key: it only makes
  * etcd count on from its revision.  etcdutl snapshot restore --bump-revision adds one.
@@ -270,6 +305,11 @@ read_version(void *state, struct revisions_record *r, struct error *error)
         l->revision = revision;
         task_advance(task_current(), TASK_BYTES, key.len + value.len);
     } while (value.len == 0 && !r->tombstone);
+    /* If the file has been through etcd, a compaction may have left marks without versions. */
+    while (l->mark.len > 0 && slice_compare(l->mark, key) < 0)
+        if ((status = next_mark(l, error)) != T4_OK)
+            return status;
+    r->is_by_trigger = slice_equal(l->mark, key);
     if (!load_decode_key_value(value, &r->kv))
         return refused(revision, sub, T4_E_CORRUPT, "cannot be decoded", error);
     if (r->tombstone)
@@ -292,6 +332,8 @@ add_version(struct load *l, const struct revisions_record *r, struct error *erro
     l->n_records++;
     if (l->keys == NULL)
         return T4_OK;
+    if (r->is_by_trigger && l->f->keeps_marks)
+        v.flags |= VERSION_BY_TRIGGER;
     buffer_clear(&l->ikey);
     buffer_append_u8(&l->ikey, SPACE_KEYS);
     buffer_append_slice(&l->ikey, r->kv.key);
@@ -305,7 +347,7 @@ static t4_status
 read_keys(struct load *l, struct error *error)
 {
     struct revisions_record r = {0};
-    t4_status status = bolt_reader_bucket(l->f->reader, BUCKET_KEY, error);
+    t4_status status = rewind_versions(l, error);
 
     if (status == T4_E_NOTFOUND)
         return no_bucket(BUCKET_KEY, error);
@@ -414,7 +456,7 @@ snapshot_read(struct snapshot_file *f, struct snapshot_content *out, struct erro
                                                .catalog = l->catalog},
                                      .next = read_version,
                                      .state = l};
-    return bolt_reader_bucket(f->reader, BUCKET_KEY, error);
+    return rewind_versions(l, error);
 }
 
 t4_status
@@ -442,6 +484,7 @@ load_free(struct load *l)
         return;
     sort_free(l->keys);
     sort_free(l->attachments);
+    bolt_reader_close(l->marks);
     mem_free(l->lease);
     loaded_accounts_free(&l->accounts);
     accounts_unref(l->decoded_accounts);

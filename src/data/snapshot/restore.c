@@ -23,6 +23,7 @@
 #include "base/env/task.h"
 #include "data/checkpoint/claim.h"
 #include "data/snapshot/restore_int.h"
+#include "format/data_format.h"
 
 struct restore {
     struct snapshot_file *f;
@@ -158,6 +159,8 @@ snapshot_restore(struct snapshot_file *f, const struct snapshot_restore_options 
     t4_status status;
 
     f->sort_memory = options->memory;
+    f->keeps_marks =
+        options->data_format == 0 || options->data_format >= DATA_FORMAT_TRIGGER_MARKS;
     /* Read the whole file first: if it is refused, the store must stay untouched. */
     status = load_new(f, options->dir, &l, error);
     *out = (struct snapshot_restored){.was_stored = false};

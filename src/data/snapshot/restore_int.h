@@ -22,6 +22,7 @@ struct snapshot_file {
     struct jump jump; /* zeros: none */
     struct bolt_reader *reader;
     size_t sort_memory;   /* for load_new(); 0: the default */
+    bool keeps_marks;     /* for load_new(): the database can store VERSION_BY_TRIGGER */
     struct load *content; /* from snapshot_read(); or NULL */
 };
 

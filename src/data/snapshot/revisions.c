@@ -247,10 +247,12 @@ decode(struct t4_slice order, struct t4_slice record, struct revisions_record *r
 {
     /* We wrote it, and the sort has checked it. */
     struct byte_reader in = reader_of(record);
+    uint8_t flags = reader_u8(&in);
 
     *r = (struct revisions_record){.sub = (uint32_t)get_u64be(order.data + 8)};
     r->kv.mod_revision = (int64_t)get_u64be(order.data);
-    r->tombstone = reader_u8(&in) & VERSION_TOMBSTONE;
+    r->tombstone = flags & VERSION_TOMBSTONE;
+    r->is_by_trigger = flags & VERSION_BY_TRIGGER;
     r->superseded = (int64_t)reader_varint(&in);
     r->kv.create_revision = (int64_t)reader_varint(&in);
     r->kv.version = (int64_t)reader_varint(&in);

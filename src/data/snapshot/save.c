@@ -25,6 +25,8 @@ struct taker {
     t4_status (*put)(void *arg, struct t4_slice key, struct t4_slice value,
                      struct error *error);
     void *arg;
+    /* Holds the trigger marks until the bucket `key` is complete.  NULL: leave them out. */
+    struct sort *marks;
 };
 
 static t4_status
@@ -160,6 +162,8 @@ put_history(const struct taker *t, const struct snapshot_content *c, struct erro
             break;
         revisions_etcd_record(&r, &key, &value);
         status = t->put(t->arg, buffer_slice(&key), buffer_slice(&value), error);
+        if (status == T4_OK && r.is_by_trigger && t->marks != nullptr)
+            status = sort_add(t->marks, buffer_slice(&key), slice_str(""), error);
         last = r.kv.mod_revision;
     }
     /* After an import, the last revision may have no version.  An empty record keeps it. */
@@ -304,6 +308,19 @@ put_modules(const struct taker *t, const struct catalog *c, struct error *error)
 }
 
 static t4_status
+put_marks(const struct taker *t, struct error *error)
+{
+    struct t4_slice key, value;
+    t4_status status = sort_next(t->marks, &key, &value, error);
+
+    if (status == T4_OK)
+        status = t->bucket(t->arg, BUCKET_TRIGGER_MARKS, error);
+    while (status == T4_OK && (status = t->put(t->arg, key, value, error)) == T4_OK)
+        status = sort_next(t->marks, &key, &value, error);
+    return status == T4_E_NOTFOUND ? T4_OK : status;
+}
+
+static t4_status
 put_all(const struct taker *t, const struct snapshot_content *c, struct error *error)
 {
     const struct snapshot_facts *facts = &c->facts;
@@ -323,7 +340,9 @@ put_all(const struct taker *t, const struct snapshot_content *c, struct error *e
         status = put_meta(t, facts, c->compacted, error);
     if (status == T4_OK)
         status = put_quotas(t, facts->accounts, error);
-    return status == T4_OK ? put_modules(t, facts->catalog, error) : status;
+    if (status == T4_OK)
+        status = put_modules(t, facts->catalog, error);
+    return status == T4_OK && t->marks != nullptr ? put_marks(t, error) : status;
 }
 
 static t4_status
@@ -357,21 +376,22 @@ file_put(void *arg, struct t4_slice key, struct t4_slice value, struct error *er
 }
 
 static t4_status
-write_file(struct env *env, struct env_file *file, const struct snapshot_content *c,
-           uint64_t *size, struct error *error)
+write_file(struct env *env, const char *dir, struct env_file *file,
+           const struct snapshot_content *c, uint64_t *size, struct error *error)
 {
     struct bolt_writer *w = bolt_writer_new(env, file);
-    struct taker t = {file_bucket, file_put, w};
+    struct taker t = {file_bucket, file_put, w, sort_new(env, dir, 0)};
     t4_status status = put_all(&t, c, error);
 
     if (status == T4_OK)
         status = bolt_writer_finish(w, size, error);
+    sort_free(t.marks);
     bolt_writer_free(w);
     return status;
 }
 
 t4_status
-snapshot_create(struct env *env, struct env_file *file,
+snapshot_create(struct env *env, const char *dir, struct env_file *file,
                 const struct snapshot_content *content, struct error *error)
 {
     struct snapshot_file f = {.env = env, .file = file};
@@ -381,7 +401,7 @@ snapshot_create(struct env *env, struct env_file *file,
     /* etcd expects a member, which every restore replaces. */
     c.facts.member_id = c.facts.index = c.facts.term = 1;
     c.facts.name = "t4";
-    status = write_file(env, file, &c, &f.bytes, error);
+    status = write_file(env, dir, file, &c, &f.bytes, error);
     if (status == T4_OK)
         status = snapshot_hash_file(&f, error);
     if (status == T4_OK)
@@ -399,7 +419,7 @@ snapshot_write(struct env *env, const char *dir, struct revisions *h,
 
     if (status != T4_OK)
         return status;
-    status = write_file(env, *out, &content, size, error);
+    status = write_file(env, dir, *out, &content, size, error);
     if (status != T4_OK) {
         env->close(env->state, *out);
         *out = NULL;
@@ -451,7 +471,7 @@ snapshot_hash(struct revisions *h, const struct snapshot_facts *facts, uint32_t 
               struct error *error)
 {
     struct hashing hashing = {0};
-    struct taker t = {hash_bucket, hash_put, &hashing};
+    struct taker t = {hash_bucket, hash_put, &hashing, nullptr};
     struct snapshot_content content = content_of(h, facts);
     t4_status status = put_all(&t, &content, error);
 

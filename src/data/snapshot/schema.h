@@ -13,6 +13,7 @@
  *   alarm, members_removed
  *   t4Quotas         our own, if there are quotas: their records (data/accounts/quota.h)
  *   t4Scripts        our own, if there are modules: their records (data/script/record.h)
+ *   t4TriggerMarks   our own, if a version has VERSION_BY_TRIGGER: its key in `key` -> nothing
  *
  * Numbers in keys are big endian.
  *
@@ -35,6 +36,7 @@
 #define BUCKET_META "meta"
 #define BUCKET_QUOTAS "t4Quotas"
 #define BUCKET_SCRIPTS "t4Scripts"
+#define BUCKET_TRIGGER_MARKS "t4TriggerMarks"
 
 #define AUTH_ENABLED "authEnabled"
 #define AUTH_REVISION "authRevision"

@@ -55,6 +55,7 @@ struct revisions_record {
     struct key_value kv; /* a tombstone has only key and mod_revision; borrowed */
     uint32_t sub;
     bool tombstone;
+    bool is_by_trigger; /* VERSION_BY_TRIGGER */
     /* Revision of the key's next version, if that is in the history; 0: there is none. */
     int64_t superseded;
 };
@@ -103,7 +104,7 @@ struct snapshot_facts {
                                        const struct snapshot_facts *facts,
                                        struct env_file **out, uint64_t *size,
                                        struct error *error);
-/* CRC-32C of the same, without facts that differ between etcd's members (schema.h). */
+/* CRC-32C of the same, without trigger marks and facts that differ between etcd's members. */
 t4_status snapshot_hash(struct revisions *h, const struct snapshot_facts *facts,
                         uint32_t *hash, struct error *error);
 

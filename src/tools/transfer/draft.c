@@ -76,8 +76,9 @@ newest_first_next(struct t4_slice encoded, struct buffer *key, uint64_t *stamp)
 static struct t4_slice
 pack(struct buffer *out, const struct revisions_record *r)
 {
-    const int64_t numbers[] = {r->tombstone,          r->sub,        r->kv.mod_revision,
-                               r->kv.create_revision, r->kv.version, r->kv.lease};
+    const int64_t numbers[] = {r->tombstone,       r->is_by_trigger,      r->sub,
+                               r->kv.mod_revision, r->kv.create_revision, r->kv.version,
+                               r->kv.lease};
 
     buffer_clear(out);
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++)
@@ -93,6 +94,7 @@ unpack(struct t4_slice packed)
     struct byte_reader in = reader_of(packed);
     struct revisions_record r = {.tombstone = reader_varint(&in) != 0};
 
+    r.is_by_trigger = reader_varint(&in) != 0;
     r.sub = (uint32_t)reader_varint(&in);
     r.kv.mod_revision = (int64_t)reader_varint(&in);
     r.kv.create_revision = (int64_t)reader_varint(&in);

@@ -197,6 +197,8 @@ read_version(struct parser *p, json_t *line, bool tombstone)
             number(p, line, "create_revision", REQUIRED, r.kv.mod_revision);
         r.kv.version = number(p, line, "version", REQUIRED, REVISION_HIGHEST);
         r.kv.lease = lease_id(p, line, "lease");
+        r.is_by_trigger = json_object_get(line, "by_trigger") != nullptr &&
+                          boolean(p, line, "by_trigger");
     }
     if (is_complete(p, line))
         p->status = draft_add_version(p->draft, &r, p->error);

@@ -171,6 +171,8 @@ write_version(struct writer *w, const struct revisions_record *r)
         jw_number(out, "version", r->kv.version);
         if (r->kv.lease != 0)
             add_lease_id(out, "lease", r->kv.lease);
+        if (r->is_by_trigger)
+            jw_bool(out, "by_trigger", true);
     }
     end_line(w);
 }

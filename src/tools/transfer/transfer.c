@@ -132,7 +132,7 @@ transfer_write_snapshot(struct transfer *t, const char *path, struct error *erro
     status = env->open(env->state, path, ENV_CREATE | ENV_EXCLUSIVE, &file, error);
     if (status != T4_OK)
         return status;
-    status = snapshot_create(env, file, &counted, error);
+    status = snapshot_create(env, t->options.work_dir, file, &counted, error);
     if (status == T4_OK)
         status = env->sync(env->state, file, error);
     env->close(env->state, file);
