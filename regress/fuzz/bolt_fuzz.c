@@ -87,6 +87,8 @@ load_all(struct snapshot_file *f)
     load_describe(l, &about);
     if (about.revision < about.compacted || about.revision < 1)
         stop_at("a revision that cannot be");
+    if (loaded_accounts_exist(load_accounts(l)))
+        loaded_accounts_set_key(load_accounts(l), (const uint8_t[TOKEN_KEY_BYTES]){0});
     source = load_source(l);
     while ((status = source.next(source.state, &key, &value, &error)) == T4_OK) {
         if (last.len > 0 && slice_compare(buffer_slice(&last), key) > 0)
@@ -222,6 +224,8 @@ make_file(struct memory_file *m)
     if (key[7] > 0)
         put(w, "finishedCompactRev", 18, key, 17);
     put(w, "storageVersion", 14, "3.6.0", 5);
+    bucket(w, "t4Revocations");
+    put(w, "openid:ann", 10, "\x01\x07", 2);
     bucket(w, "t4TriggerMarks");
     for (key[7] = 1; key[7] < n + 4; key[7] += (uint8_t)(1 + chance(3)))
         put(w, key, 17, "", 0);

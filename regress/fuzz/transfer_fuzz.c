@@ -25,11 +25,12 @@ static const char ndjson[] =
     "\"a\",\"range_end_base64\":\"/w==\"}]}\n"
     "{\"type\":\"user\",\"name\":\"root\",\"password_hash\":\"x\",\"no_password\":false,"
     "\"roles\":[{\"name\":\"root\"},{\"name\":\"r\"}]}\n"
+    "{\"type\":\"revocation\",\"name\":\"openid:ann\",\"time_ms\":7}\n"
     "{\"type\":\"lease\",\"id\":\"1f\",\"ttl\":9,\"remaining\":5}\n"
     "{\"type\":\"put\",\"revision\":3,\"key\":\"k\",\"value_base64\":\"AA==\",\"create_"
     "revision\":2,\"version\":2,\"lease\":\"1f\",\"by_trigger\":true}\n"
     "{\"type\":\"delete\",\"revision\":4,\"sub\":1,\"key\":\"k\"}\n"
-    "{\"type\":\"end\",\"records\":6}\n";
+    "{\"type\":\"end\",\"records\":7}\n";
 
 static void
 append_damaged(struct buffer *out, struct t4_slice bytes)

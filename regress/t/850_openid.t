@@ -204,6 +204,15 @@ def revoking():
     root.token = log_in(server, "root").token
     TAP.equal([send(text) for text in (old, timeless, token(sub="eve", iat=time.time() + 60), token())], [BAD_TOKEN, BAD_TOKEN, OK, OK],
               "the tokens stay refused; later ones and those of others work")
+    saved, lines, converted = (os.path.join(scratch, name) for name in ("saved.db", "lines.ndjson", "converted.db"))
+    must(ask(server, "snapshot", "save", saved, "--user=root:" + password_of("root")))
+    must(t4("export", "--from=" + saved, lines))
+    must(t4("export", "--from=" + lines, "--format=snapshot", converted))
+    for path, what in ((saved, "a snapshot"), (converted, "NDJSON")):
+        with t4test.T4(["--auth-plugin=rbac,openid", *common, "--from-snapshot=" + path]) as copy:
+            copy.start()
+            TAP.equal([outcome(Scripts(copy.address, token=text), "KV/Range", key=b"/shop/a") for text in (old, token(sub="eve", iat=time.time() + 60), token())],
+                      [BAD_TOKEN, OK, OK], what + " keeps the revocation")
 
 
 def page(text, url=None, body=None):

@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "base/memory.h"
 #include "data/accounts/inherit.h"
+#include "data/accounts/revocations.h"
 #include "data/accounts/signers.h"
 #include "format/codec/codec.h"
 
@@ -448,6 +449,18 @@ accounts_revoked_ms(const struct accounts *a, struct t4_slice name)
     size_t i = table_find(&a->revocations, name);
 
     return i != ACCOUNT_NONE ? a->revocations.row[i].account->revoked_ms : 0;
+}
+
+size_t
+accounts_n_revoked(const struct accounts *a)
+{
+    return a->revocations.n;
+}
+
+struct t4_slice
+accounts_revoked_name(const struct accounts *a, size_t number)
+{
+    return a->revocations.row[number].account->name;
 }
 
 struct t4_slice

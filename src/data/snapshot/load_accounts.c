@@ -110,6 +110,18 @@ add_quota(struct reading *r, struct t4_slice key, struct t4_slice value)
     return true;
 }
 
+static bool
+add_revocation(struct reading *r, struct t4_slice name, struct t4_slice value)
+{
+    uint64_t time_ms;
+
+    if (!auth_revocation_decode(value, &time_ms))
+        return false;
+    r->bytes += name.len;
+    auth_records_put_revocation(&r->out->revocations, name, time_ms);
+    return true;
+}
+
 /* --- buckets ------------------------------------------------------------------------ */
 
 static t4_status
@@ -196,6 +208,8 @@ loaded_accounts_read(struct snapshot_file *f, struct loaded_accounts *out,
         status = read_bucket(&r, BUCKET_AUTH_USERS, add_user, error);
     if (status == T4_OK)
         status = read_bucket(&r, BUCKET_QUOTAS, add_quota, error);
+    if (status == T4_OK)
+        status = read_bucket(&r, BUCKET_REVOCATIONS, add_revocation, error);
     buffer_free(&r.list);
     if (status == T4_OK && out->state.enabled && !r.has_root)
         return error_set(error, T4_E_CORRUPT,
@@ -209,7 +223,8 @@ loaded_accounts_read(struct snapshot_file *f, struct loaded_accounts *out,
 bool
 loaded_accounts_exist(const struct loaded_accounts *a)
 {
-    return a->state.revision > 1 || a->users.n > 0 || a->roles.n > 0 || a->quotas.n > 0;
+    return a->state.revision > 1 || a->users.n > 0 || a->roles.n > 0 || a->quotas.n > 0 ||
+           a->revocations.n > 0;
 }
 
 void
@@ -240,8 +255,8 @@ loaded_accounts_set_key(struct loaded_accounts *a, const uint8_t key[TOKEN_KEY_B
 const struct mutation *
 loaded_accounts_next(struct loaded_accounts *a)
 {
-    const struct auth_records *in_key_order[] = {&a->quotas, &a->roles, &a->state_record,
-                                                 &a->users};
+    const struct auth_records *in_key_order[] = {&a->quotas, &a->revocations, &a->roles,
+                                                 &a->state_record, &a->users};
     size_t at = a->next++;
 
     for (size_t i = 0; i < sizeof in_key_order / sizeof in_key_order[0]; i++) {
@@ -256,6 +271,7 @@ void
 loaded_accounts_free(struct loaded_accounts *a)
 {
     auth_records_free(&a->quotas);
+    auth_records_free(&a->revocations);
     auth_records_free(&a->roles);
     auth_records_free(&a->state_record);
     auth_records_free(&a->users);

@@ -73,7 +73,7 @@ struct snapshot_restore_options {
     uint64_t timeout_ns;  /* for one request to the store */
     uint64_t now_ms;      /* the database's first time; 0: read the clocks */
     bool noted;           /* stored() has succeeded before, so the mark may be gone */
-    bool drops_users;     /* leave out the snapshot's users, roles and quotas */
+    bool drops_users;     /* leave out users, roles, quotas and revocations */
     /* Unless it is NULL, root replaces them.  With an empty hash it has no password. */
     const struct t4_slice *root_hash;
     bool resumes; /* do not upload the files that the store has */

@@ -58,13 +58,13 @@ bool fields_decode(struct t4_slice message, const struct field *fields, uint64_t
 /* Start with zeros, and free it even after a failure. */
 struct loaded_accounts {
     struct auth_state state;
-    struct auth_records quotas, roles, state_record, users;
+    struct auth_records quotas, revocations, roles, state_record, users;
     size_t next;
 };
 
 t4_status loaded_accounts_read(struct snapshot_file *f, struct loaded_accounts *out,
                                struct error *error);
-/* False if the database never had a user or a role, and has no quota. */
+/* False if the database never had a user or a role, and has no quota or revocation. */
 bool loaded_accounts_exist(const struct loaded_accounts *a);
 /* Drops them all.  Unless `root_hash` is NULL, adds root and turns authentication on. */
 void loaded_accounts_replace(struct loaded_accounts *a, const struct t4_slice *root_hash);

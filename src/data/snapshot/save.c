@@ -12,6 +12,7 @@
 
 #include "base/crc32c.h"
 #include "base/json_writer.h"
+#include "data/accounts/revocations.h"
 #include "data/script/catalog.h"
 #include "data/snapshot/restore_int.h"
 #include "data/snapshot/schema.h"
@@ -296,6 +297,23 @@ put_quotas(const struct taker *t, const struct accounts *a, struct error *error)
 }
 
 static t4_status
+put_revocations(const struct taker *t, const struct accounts *a, struct error *error)
+{
+    size_t n = accounts_n_revoked(a);
+    t4_status status = n > 0 ? t->bucket(t->arg, BUCKET_REVOCATIONS, error) : T4_OK;
+
+    for (size_t i = 0; i < n && status == T4_OK; i++) {
+        struct t4_slice name = accounts_revoked_name(a, i);
+        struct auth_records record = {0};
+
+        auth_records_put_revocation(&record, name, accounts_revoked_ms(a, name));
+        status = t->put(t->arg, name, record.at->value, error);
+        auth_records_free(&record);
+    }
+    return status;
+}
+
+static t4_status
 put_modules(const struct taker *t, const struct catalog *c, struct error *error)
 {
     size_t n = c != NULL ? c->n_records : 0;
@@ -340,6 +358,8 @@ put_all(const struct taker *t, const struct snapshot_content *c, struct error *e
         status = put_meta(t, facts, c->compacted, error);
     if (status == T4_OK)
         status = put_quotas(t, facts->accounts, error);
+    if (status == T4_OK)
+        status = put_revocations(t, facts->accounts, error);
     if (status == T4_OK)
         status = put_modules(t, facts->catalog, error);
     return status == T4_OK && t->marks != nullptr ? put_marks(t, error) : status;

@@ -12,6 +12,7 @@
  *   authRoles        name -> authpb.Role {1 name, 2 {1 type, 2 key, 3 range_end}}
  *   alarm, members_removed
  *   t4Quotas         our own, if there are quotas: their records (data/accounts/quota.h)
+ *   t4Revocations    our own, if tokens are revoked: name -> its record (data/accounts/record.h)
  *   t4Scripts        our own, if there are modules: their records (data/script/record.h)
  *   t4TriggerMarks   our own, if a version has VERSION_BY_TRIGGER: its key in `key` -> nothing
  *
@@ -35,6 +36,7 @@
 #define BUCKET_MEMBERS_REMOVED "members_removed"
 #define BUCKET_META "meta"
 #define BUCKET_QUOTAS "t4Quotas"
+#define BUCKET_REVOCATIONS "t4Revocations"
 #define BUCKET_SCRIPTS "t4Scripts"
 #define BUCKET_TRIGGER_MARKS "t4TriggerMarks"
 

@@ -12,6 +12,7 @@
 #include "base/crc32c.h"
 #include "base/encode.h"
 #include "base/memory.h"
+#include "data/accounts/revocations.h"
 #include "data/lease/lease.h"
 #include "data/script/catalog.h"
 #include "data/snapshot/schema.h"
@@ -246,6 +247,19 @@ draft_add_quota(struct draft *d, const struct quota *quota, struct error *error)
 }
 
 t4_status
+draft_add_revocation(struct draft *d, struct t4_slice name, uint64_t time_ms,
+                     struct error *error)
+{
+    struct auth_records list = {0};
+
+    if (check_name(name, accounts_revoked_ms(d->accounts, name) > 0 ? 0 : ACCOUNT_NONE,
+                   error) != T4_OK)
+        return T4_E_INVALID;
+    auth_records_put_revocation(&list, name, time_ms);
+    return add_account(d, &list, error);
+}
+
+t4_status
 draft_add_script(struct draft *d, struct t4_slice key, struct t4_slice value,
                  struct error *error)
 {
@@ -269,6 +283,7 @@ finish_accounts(struct draft *d, struct error *error)
         d->transfer->omitted[OMIT_ACCOUNTS] =
             accounts_n_users(d->accounts) + accounts_n_roles(d->accounts);
         d->transfer->omitted[OMIT_QUOTAS] = accounts_n_quotas(d->accounts);
+        d->transfer->omitted[OMIT_REVOCATIONS] = accounts_n_revoked(d->accounts);
         accounts_unref(d->accounts);
         d->accounts = accounts_new();
         return T4_OK;

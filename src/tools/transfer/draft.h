@@ -38,6 +38,8 @@ t4_status draft_add_user(struct draft *d, struct auth_user user, struct error *e
 t4_status draft_add_role(struct draft *d, struct auth_role role, struct error *error);
 t4_status draft_add_quota(struct draft *d, const struct quota *quota,
                           struct error *error);
+t4_status draft_add_revocation(struct draft *d, struct t4_slice name, uint64_t time_ms,
+                               struct error *error);
 t4_status draft_add_script(struct draft *d, struct t4_slice key, struct t4_slice value,
                            struct error *error);
 /* The history must yield exactly the expected keys at d->indexed_revision. */

@@ -303,6 +303,16 @@ read_quota(struct parser *p, json_t *line)
 }
 
 static void
+read_revocation(struct parser *p, json_t *line)
+{
+    struct t4_slice name = bytes(p, line, "name");
+    int64_t time_ms = number(p, line, "time_ms", REQUIRED, INT64_MAX);
+
+    if (is_complete(p, line))
+        p->status = draft_add_revocation(p->draft, name, (uint64_t)time_ms, p->error);
+}
+
+static void
 read_script(struct parser *p, json_t *line)
 {
     struct t4_slice name = bytes(p, line, "name");
@@ -328,6 +338,8 @@ read_record(struct parser *p, json_t *line, const json_t *type)
         read_role(p, line);
     else if (is_word(type, "quota"))
         read_quota(p, line);
+    else if (is_word(type, "revocation"))
+        read_revocation(p, line);
     else if (is_word(type, "script"))
         read_script(p, line);
     else

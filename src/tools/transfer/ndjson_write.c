@@ -14,6 +14,7 @@
 #include "base/env/text.h"
 #include "base/json_writer.h"
 #include "base/memory.h"
+#include "data/accounts/revocations.h"
 #include "data/script/catalog.h"
 #include "tools/transfer/transfer_int.h"
 
@@ -139,6 +140,14 @@ write_preamble(struct writer *w, const struct snapshot_content *c)
         write_user(w, accounts_user(f->accounts, i));
     for (size_t i = 0; i < accounts_n_quotas(f->accounts); i++)
         write_quota(w, accounts_quota(f->accounts, i));
+    for (size_t i = 0; i < accounts_n_revoked(f->accounts); i++) {
+        struct t4_slice name = accounts_revoked_name(f->accounts, i);
+
+        begin_line(w, "revocation");
+        ADD_BYTES(out, "name", name);
+        jw_unsigned(out, "time_ms", accounts_revoked_ms(f->accounts, name));
+        end_line(w);
+    }
     for (size_t i = 0; i < f->n_leases; i++) {
         begin_line(w, "lease");
         add_lease_id(out, "id", f->lease[i].id);
