@@ -384,7 +384,7 @@ sub unlisted_places {
             join '', map { /^"(.*)"$/ ? $1 : $again->($text{$file}{$_} // $text{''}{$_} // '""') } $_[0] =~ /"[^"]*"|\w+/g;
         };
         push @names, [ $file, 'DIRECTORY', $expand->($_) ] for $source{$file} =~
-            /(?:env_path\([^,]*\b(?:data_dir|own_dir|directory)|env_replace_file\([^,]+,[^,]+|core_(?:has|remove)_file\([^,]+),($string)\s*[,)]/g;
+            /(?:env_(?:path\(|(?:create_empty|has|remove)_file\([^,]+,)[^,]*\b(?:data_dir|own_dir|directory)|env_replace_file\([^,]+,[^,]+|core_(?:has|remove)_file\([^,]+),($string)\s*[,)]/g;
         push @names, [ $file, 'STORE', $expand->($_) ] for $source{$file} =~ m{((?:(?<!define )PROBE_PREFIX\s+"[^"\n]+"|"probe/[^"\n]*")$string?)}g;
     }
     my $where;

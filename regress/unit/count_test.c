@@ -699,7 +699,7 @@ test_a_damaged_count_is_noticed(void **engine)
     assert_int_equal(engine_seek(w.bed.engine, it, slice_of("\1n\0\0\0\0\0\0\0\0tl", 12),
                                  &op.key, &op.value),
                      T4_OK);
-    key_assign(&value, op.value);
+    buffer_assign(&value, op.value);
     value.data[0] ^= 1;
     op.value = buffer_slice(&value);
     assert_int_equal(engine_write(w.bed.engine, &op, 1, (uint64_t)w.revision, NULL),

@@ -103,9 +103,9 @@ sweep(struct replica *leader, struct replica *follower, struct digest_slice s)
     struct buffer lo = {0}, hi = {0}, rest = {0};
     uint64_t total = 0;
 
-    for (key_assign(&lo, check_sweep_begin());
+    for (buffer_assign(&lo, check_sweep_begin());
          !slice_equal(buffer_slice(&lo), check_sweep_end());
-         key_assign(&lo, buffer_slice(&hi))) {
+         buffer_assign(&lo, buffer_slice(&hi))) {
         uint64_t asked = 0, answered = 0;
 
         s.lo = buffer_slice(&lo);

@@ -98,7 +98,7 @@ count_records(void **state)
     count_head_put(&m, &head);
     group_append(&group, KEYS_BEGIN,
                  (struct interval){.keys = 1, .load = 1, .changed = REVISION});
-    key_assign(&group.end, KEYS_END);
+    buffer_assign(&group.end, KEYS_END);
     group_put(&m, &head, &group);
     journal_put(&m, &head, &change, 1);
     formats_same(&m.job.values, "engine-counts");

@@ -510,7 +510,7 @@ act(const char *words)
             struct branch_options o = {.env = env_posix(), .store = open_store("db")};
 
             earlier = bucket;
-            MUST(branch_fork(&o, &(struct branch_fork){.name = arg}, note_branch, NULL,
+            MUST(branch_fork(&o, &(struct branch_fork){.name = arg}, 0, note_branch, NULL,
                              &error));
             object_close(o.store);
         } else if (strcmp(word, "mark") == 0 || strcmp(word, "members") == 0) {

@@ -904,7 +904,7 @@ static void
 keep_answer(uint64_t peer, struct catchup_message m)
 {
     (void)peer, last_kind = m.kind;
-    key_assign(&part[PARTS], m.body);
+    buffer_assign(&part[PARTS], m.body);
 }
 
 /* Returns the number of the part that answers, or -1 for a refusal. */
@@ -970,7 +970,7 @@ test_a_source_sends_what_is_committed(void **unused)
     AWAIT(acknowledged == 5006 && status_now().index == 5);
     for (int i = 0; i < 2 * PARTS; i++) { /* each answer is lost once */
         assert_int_equal(ask(PEER, 1, i / 2, 1, 5), i / 2);
-        key_assign(&part[i / 2], buffer_slice(&part[PARTS]));
+        buffer_assign(&part[i / 2], buffer_slice(&part[PARTS]));
         assert_int_equal(ask(OTHER, 1, 0, 0, 99), OFFER);
     }
     assert_true(copy_description_decode(buffer_slice(&part[END]), &copy));

@@ -293,7 +293,7 @@ harm(struct world *w, const char *from, enum harm how)
     assert_int_equal(engine_iter(w->bed.engine, r.snap, &r.iter), T4_OK);
     assert_int_equal(
         engine_seek(w->bed.engine, r.iter, slice_str(from), &op.key, &op.value), T4_OK);
-    key_assign(&key, op.key);
+    buffer_assign(&key, op.key);
     key.data[key.len - 1] ^= how == EXTRA;
     op.key = buffer_slice(&key);
     if (how != LOST) {

@@ -6,7 +6,6 @@
 #ifndef AUTH_AUDIT_FILE_H
 #define AUTH_AUDIT_FILE_H
 
-#include "base/buffer.h"
 #include "base/error.h"
 #include "base/metrics.h"
 

@@ -49,13 +49,12 @@ compute_mac(const struct token_scope *scope, const struct token_claims *claims,
 }
 
 static enum etcd_error
-make_simple(const struct token_format *f, const struct token_scope *scope,
+make_simple(const struct token_format *, const struct token_scope *scope,
             const struct token_claims *claims, struct buffer *out)
 {
     uint8_t mac[EVP_MAX_MD_SIZE];
     struct buffer bytes = {0};
 
-    (void)f;
     if (!compute_mac(scope, claims, mac))
         return ETCD_AUTH_UNAVAILABLE;
     buffer_append_u8(&bytes, TOKEN_FORMAT);
@@ -84,14 +83,13 @@ verify(const struct token_scope *scope, struct byte_reader r, struct token_claim
 }
 
 static bool
-read_simple(const struct token_format *f, const struct token_scope *scope,
+read_simple(const struct token_format *, const struct token_scope *scope,
             struct t4_slice token, struct token_claims *claims)
 {
     struct buffer bytes = {0};
     bool good = base64url_decode(&bytes, token) &&
                 verify(scope, reader_of(buffer_slice(&bytes)), claims);
 
-    (void)f;
     buffer_free(&bytes);
     return good;
 }

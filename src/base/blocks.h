@@ -11,7 +11,6 @@
 #define BASE_BLOCKS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define POOL_BLOCK_BYTES (2u << 20)

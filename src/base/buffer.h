@@ -9,7 +9,6 @@
 #ifndef BASE_BUFFER_H
 #define BASE_BUFFER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 
@@ -59,10 +58,26 @@ buffer_append_slice(struct buffer *b, struct t4_slice s)
     buffer_append(b, s.data, s.len);
 }
 
+/* Replaces the content.  `s` must not point into the buffer. */
+static inline void
+buffer_assign(struct buffer *b, struct t4_slice s)
+{
+    buffer_clear(b);
+    buffer_append_slice(b, s);
+}
+
 static inline void
 buffer_append_text(struct buffer *b, const char *text)
 {
     buffer_append(b, text, strlen(text));
+}
+
+/* A t4_sink_fn that appends to a buffer. */
+static inline t4_status
+buffer_sink(void *buffer, struct t4_slice part)
+{
+    buffer_append_slice(buffer, part);
+    return T4_OK;
 }
 
 /* A varint length, then the bytes; see reader_counted(). */

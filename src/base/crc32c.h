@@ -9,7 +9,6 @@
 #ifndef BASE_CRC32C_H
 #define BASE_CRC32C_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

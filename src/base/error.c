@@ -6,7 +6,6 @@
 #include "base/error.h"
 
 #include <errno.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -24,15 +23,11 @@ error_clear(struct error *e)
 t4_status
 error_set(struct error *e, t4_status status, const char *format, ...)
 {
-    va_list ap;
-
     if (e == NULL)
         return status;
     error_clear(e);
     e->status = status;
-    va_start(ap, format);
-    vsnprintf(e->message, sizeof e->message, format, ap);
-    va_end(ap);
+    format_arguments(e->message, format);
     return status;
 }
 
@@ -40,13 +35,10 @@ t4_status
 error_system(struct error *e, t4_status status, int number, const char *format, ...)
 {
     char what[sizeof e->message], text[128];
-    va_list ap;
 
     if (e == NULL)
         return status;
-    va_start(ap, format);
-    vsnprintf(what, sizeof what, format, ap);
-    va_end(ap);
+    format_arguments(what, format);
     error_set(e, status, "%s: %s", what, strerror_r(number, text, sizeof text));
     e->number = number;
     return status;
@@ -103,13 +95,9 @@ error_cause(struct error *e, enum failure_cause cause)
 t4_status
 error_hint(struct error *e, const char *format, ...)
 {
-    va_list ap;
-
     if (e == NULL)
         return T4_E_INTERNAL;
-    va_start(ap, format);
-    vsnprintf(e->hint, sizeof e->hint, format, ap);
-    va_end(ap);
+    format_arguments(e->hint, format);
     return e->status;
 }
 
@@ -132,11 +120,8 @@ t4_status
 error_prepend(struct error *e, const char *format, ...)
 {
     char head[sizeof e->message];
-    va_list ap;
 
-    va_start(ap, format);
-    vsnprintf(head, sizeof head, format, ap);
-    va_end(ap);
+    format_arguments(head, format);
     return prepend(e, head);
 }
 
@@ -144,11 +129,8 @@ t4_status
 error_wrap(struct error *e, const char *format, ...)
 {
     char head[sizeof e->message / 2];
-    va_list ap;
 
-    va_start(ap, format);
-    vsnprintf(head, sizeof head, format, ap);
-    va_end(ap);
+    format_arguments(head, format);
     prepend(e, ": ");
     return prepend(e, head);
 }

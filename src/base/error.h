@@ -13,7 +13,8 @@
 #ifndef BASE_ERROR_H
 #define BASE_ERROR_H
 
-#include <stdbool.h>
+#include <stdarg.h>
+#include <stdio.h>
 
 #include "include/t4_plugin.h"
 
@@ -106,6 +107,16 @@ bool error_is_in(const struct error *e, const char *path);
  * a later attempt may succeed.  Never true of a write or a sync whose outcome is in doubt.
  */
 bool error_is_shortage(const struct error *e);
+
+/* In a function with `...`: prints those arguments into the array `text`, and cuts what does not fit. */
+#define format_arguments(text, format)                                                   \
+    do {                                                                                 \
+        va_list arguments_;                                                              \
+                                                                                         \
+        va_start(arguments_, format);                                                    \
+        vsnprintf(text, sizeof(text), format, arguments_);                               \
+        va_end(arguments_);                                                              \
+    } while (0)
 
 /* "not found", "corrupt", ...: never NULL. */
 const char *status_text(t4_status status);

@@ -5,6 +5,7 @@
  */
 #include "base/hash_table.h"
 
+#include "base/array.h"
 #include "base/memory.h"
 
 static void
@@ -51,11 +52,7 @@ hash_table_link(struct hash_table *t, struct hash_link *l, uint64_t hash)
 void
 hash_table_remove(struct hash_table *t, const struct hash_link *l)
 {
-    struct hash_link **at = &t->bucket[l->hash & (t->n_buckets - 1)];
-
-    while (*at != l)
-        at = &(*at)->next;
-    *at = l->next;
+    list_remove(&t->bucket[l->hash & (t->n_buckets - 1)], l, next);
     t->n--;
 }
 

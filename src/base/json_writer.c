@@ -6,10 +6,10 @@
 #include "base/json_writer.h"
 
 #include <endian.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "base/encode.h"
+#include "base/error.h"
 
 /*
  * Lists consist of little else than these calls.  So each reserves its room once, and then
@@ -184,11 +184,8 @@ void
 jw_printf(struct buffer *out, const char *name, const char *format, ...)
 {
     char text[256];
-    va_list ap;
 
-    va_start(ap, format);
-    vsnprintf(text, sizeof text, format, ap);
-    va_end(ap);
+    format_arguments(text, format);
     jw_text(out, name, text);
 }
 

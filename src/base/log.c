@@ -20,6 +20,7 @@
 #include "base/log.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdint.h>
@@ -28,6 +29,7 @@
 #include <time.h>
 
 #include "base/encode.h"
+#include "base/error.h"
 #include "base/flag_names.h"
 #include "base/log_recent.h"
 #include "base/log_writer.h"
@@ -347,13 +349,37 @@ log_printf(enum log_level level, const char *format, ...)
 {
     int saved = errno;
     char message[2048];
-    va_list ap;
 
     if (!log_enabled(level))
         return;
-    va_start(ap, format);
-    vsnprintf(message, sizeof message, format, ap);
-    va_end(ap);
+    format_arguments(message, format);
     log_write(level, message, NULL);
     errno = saved;
+}
+
+struct log_number
+log_i64(int64_t n)
+{
+    struct log_number s;
+
+    snprintf(s.text, sizeof s.text, "%" PRId64, n);
+    return s;
+}
+
+struct log_number
+log_u64(uint64_t n)
+{
+    struct log_number s;
+
+    snprintf(s.text, sizeof s.text, "%" PRIu64, n);
+    return s;
+}
+
+struct log_number
+log_hex(uint64_t n)
+{
+    struct log_number s;
+
+    snprintf(s.text, sizeof s.text, "%" PRIx64, n);
+    return s;
 }

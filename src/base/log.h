@@ -18,7 +18,6 @@
 #ifndef BASE_LOG_H
 #define BASE_LOG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum log_level { LOG_LEVEL_ERROR = 1, LOG_LEVEL_WARN, LOG_LEVEL_INFO, LOG_LEVEL_DEBUG };
@@ -49,6 +48,14 @@ struct log_sink {
  */
 const struct log_sink *log_set_sink(const struct log_sink *sink);
 const struct log_sink *log_get_sink(void);
+
+/* A number as a value: LOG_INFO("restored", "revision", log_i64(revision).text, NULL). */
+struct log_number {
+    char text[24];
+};
+struct log_number log_i64(int64_t n);
+struct log_number log_u64(uint64_t n);
+struct log_number log_hex(uint64_t n); /* without leading zeros, as etcd prints ids */
 
 #define LOG_ERROR(...) log_write(LOG_LEVEL_ERROR, __VA_ARGS__)
 #define LOG_WARN(...) log_write(LOG_LEVEL_WARN, __VA_ARGS__)

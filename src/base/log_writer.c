@@ -18,7 +18,6 @@
 #include <semaphore.h>
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -89,14 +88,12 @@ say_lost(void)
 {
     static uint64_t said;
     uint64_t lost = atomic_load(&queue.lost);
-    char number[24];
 
     if (lost == said)
         return;
     said = lost;
-    snprintf(number, sizeof number, "%llu", (unsigned long long)lost);
     LOG_ERROR("log lines are missing: standard error did not accept them", "since_start",
-              number, NULL);
+              log_u64(lost).text, NULL);
 }
 
 static void *

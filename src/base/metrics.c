@@ -14,7 +14,6 @@
 #include "base/units.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 enum kind {

@@ -18,12 +18,6 @@ struct unit {
     int64_t factor;
 };
 
-static bool
-is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
 static const char *
 skip_blanks(const char *p)
 {
@@ -51,6 +45,16 @@ value_trim(char *text)
     while (n > 0 && *skip_blanks(text + n - 1) == '\0')
         text[--n] = '\0';
     return text;
+}
+
+bool
+value_list_has(const char *list, struct t4_slice item)
+{
+    for (const char *p = list; p != NULL && *p != '\0';
+         p += strcspn(p, ","), p += *p == ',')
+        if (slice_equal(slice_of(p, strcspn(p, ",")), item))
+            return true;
+    return false;
 }
 
 bool

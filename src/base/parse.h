@@ -10,9 +10,23 @@
 #ifndef BASE_PARSE_H
 #define BASE_PARSE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+
+#include "base/slice.h"
+
+static inline bool
+is_digit(int c)
+{
+    return c >= '0' && c <= '9';
+}
+
+/* Unlike tolower(), it ignores the locale. */
+static inline uint8_t
+ascii_lower(uint8_t c)
+{
+    return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c;
+}
 
 /*
  * Each function returns true and sets *out if all of `text` is such a value.  It returns
@@ -54,6 +68,9 @@ const char *value_read(uint32_t type, const char *text, const char *least,
  * front.
  */
 char *value_trim(char *text);
+
+/* Is it one of the items in "a,b,c"?  The list may be NULL. */
+bool value_list_has(const char *list, struct t4_slice item);
 
 /* The shortest exact form, for messages.  1.5 MiB is written as "1536KiB". */
 void value_format_size(int64_t bytes, char *out, size_t n);

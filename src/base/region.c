@@ -7,7 +7,6 @@
  */
 #include "base/region.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/param.h>
 

@@ -12,7 +12,6 @@
 #ifndef BASE_SHORTAGE_H
 #define BASE_SHORTAGE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

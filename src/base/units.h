@@ -15,4 +15,16 @@
 #define MINUTE (60 * SECOND)
 #define HOUR (60 * MINUTE)
 
+static inline uint64_t
+smaller(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static inline uint64_t
+larger(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
 #endif

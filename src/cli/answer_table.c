@@ -8,7 +8,6 @@
 #include "cli/answer_table.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -21,12 +20,9 @@ void
 cells_add(struct cells *c, const char *format, ...)
 {
     char text[2048];
-    va_list list;
     size_t n;
 
-    va_start(list, format);
-    vsnprintf(text, sizeof text, format, list);
-    va_end(list);
+    format_arguments(text, format);
     n = strlen(text);
     buffer_append(&c->text, text, n + 1);
 }

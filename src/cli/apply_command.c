@@ -14,7 +14,6 @@
 #include "cli/key_folder.h"
 #include "cli/quoted.h"
 #include "cli/travel_ask.h"
-#include "cli/words.h"
 #include "server/run.h"
 #include "server/values.h"
 #include "tools/script/diff.h"

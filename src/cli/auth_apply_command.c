@@ -9,7 +9,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdarg.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -28,7 +27,6 @@
 #include "server/run.h"
 
 #define RETRY_US 500000
-#define LINE_BYTES 2200 /* two names of 1 KiB, and some words */
 #define BATCH_MAX 128u
 #define BATCH_HASHES_MAX 8u /* hashing them must not outlast the command's timeout */
 
@@ -124,18 +122,6 @@ static size_t
 last_subject(const struct apply *a)
 {
     return subject_of_user(a, a->file.users.n);
-}
-
-__attribute__((format(printf, 2, 3))) static const char *
-line_of(struct apply *a, const char *format, ...)
-{
-    char line[LINE_BYTES];
-    va_list list;
-
-    va_start(list, format);
-    vsnprintf(line, sizeof line, format, list);
-    va_end(list);
-    return strcpy(pool_alloc(a->pool, strlen(line) + 1), line);
 }
 
 /* What goes before a participle such as "created". */
@@ -315,7 +301,7 @@ add_role(struct apply *a, size_t i)
     check_length(a, add.name, ACCOUNT_NAME_MAX, ETCD_NAME_TOO_LONG);
     if (!name_listed(a->roles, add.name))
         queue(a, &add, i, ETCD_ROLE_EXISTS,
-              line_of(a, "Role %s %screated", add.name, would_be(a)));
+              pool_printf(a->pool, "Role %s %screated", add.name, would_be(a)));
 }
 
 /* NULL for a new role, too. */
@@ -340,7 +326,7 @@ grant_missing(struct apply *a, size_t role)
     const char *line;
 
     grant.name = a->file.roles.name[role];
-    line = line_of(a, "Role %s %supdated", grant.name, would_be(a));
+    line = pool_printf(a->pool, "Role %s %supdated", grant.name, would_be(a));
     for (size_t i = 0; i < wanted.n; i++) {
         grant.perm = wanted.permission[i];
         if (n_now > 0 && contains(now->perm, n_now, grant.perm))
@@ -362,7 +348,7 @@ revoke_others(struct apply *a, size_t role)
     const char *line;
 
     request.role = a->file.roles.name[role];
-    line = line_of(a, "Role %s %supdated", request.role, would_be(a));
+    line = pool_printf(a->pool, "Role %s %supdated", request.role, would_be(a));
     for (size_t i = 0; now != NULL && i < now->n_perm; i++) {
         request.key = now->perm[i]->key;
         request.range_end = now->perm[i]->range_end;
@@ -412,13 +398,15 @@ apply_grants(struct apply *a, size_t user, bool revokes)
         grant.role = wanted.name[i];
         if (!name_listed(now, grant.role))
             queue(a, &grant, subject_of_user(a, user), ETCD_OK,
-                  line_of(a, "Role %s %s granted to user %s", grant.role, is, get.name));
+                  pool_printf(a->pool, "Role %s %s granted to user %s", grant.role, is,
+                              get.name));
     }
     for (size_t i = 0; revokes && i < now.n; i++) {
         take.role = now.name[i];
         if (!name_listed(wanted, take.role))
             queue(a, &take, subject_of_user(a, user), ETCD_ROLE_NOT_GRANTED,
-                  line_of(a, "Role %s %s revoked from user %s", take.role, is, get.name));
+                  pool_printf(a->pool, "Role %s %s revoked from user %s", take.role, is,
+                              get.name));
     }
     client_free_answer(response);
 }
@@ -450,7 +438,7 @@ apply_password(struct apply *a, size_t user, char *password)
         flush(a);
     a->n_hashes++;
     queue(a, &change, subject_of_user(a, user), ETCD_OK,
-          line_of(a, "Password of user %s %supdated", name, would_be(a)));
+          pool_printf(a->pool, "Password of user %s %supdated", name, would_be(a)));
     if (!is_own || a->dry_run)
         return;
     flush(a);
@@ -480,7 +468,7 @@ apply_user(struct apply *a, size_t i)
         check_length(a, add.password, PASSWORD_BYTES_MAX, ETCD_PASSWORD_TOO_LONG);
         a->n_hashes += add.password != NULL;
         queue(a, &add, subject_of_user(a, i), ETCD_USER_EXISTS,
-              line_of(a, "User %s %screated", add.name, would_be(a)));
+              pool_printf(a->pool, "User %s %screated", add.name, would_be(a)));
     } else if (add.password != NULL) {
         apply_password(a, i, add.password);
     }
@@ -501,8 +489,8 @@ find_quota(const struct quota_list *list, const struct quota *q)
 static const char *
 quota_line(struct apply *a, const struct quota *q, const char *verb, const char *what)
 {
-    return line_of(a, "Quota of %s %s %s%s", quota_subject_names[q->subject],
-                   quota_shown_name(a->pool, q->name), verb, what);
+    return pool_printf(a->pool, "Quota of %s %s %s%s", quota_subject_names[q->subject],
+                       quota_shown_name(a->pool, q->name), verb, what);
 }
 
 static void
@@ -555,10 +543,11 @@ prune_one(struct apply *a, const char *kind, const char *name, const void *delet
 
     if (!f->prune)
         note(a, last_subject(a),
-             line_of(a, "%s %s is not in the file; --prune would delete it", kind, name));
+             pool_printf(a->pool, "%s %s is not in the file; --prune would delete it",
+                         kind, name));
     else
         queue(a, deletion, last_subject(a), ETCD_OK,
-              line_of(a, "%s %s %sdeleted", kind, name, would_be(a)));
+              pool_printf(a->pool, "%s %s %sdeleted", kind, name, would_be(a)));
 }
 
 static void

@@ -94,7 +94,8 @@ auth_print_names(struct client_session *s, void *response, char *const *names, s
 
 /* --- t4 auth ------------------------------------------------------------------------ */
 
-bool
+/* The same, but discards the response. */
+static bool
 auth_succeeds(struct client_session *s, const void *request, struct error *error)
 {
     void *response = auth_call(s, request, error);

@@ -30,8 +30,6 @@ t4_status auth_apply_in_server(struct service *service, const char *path,
 /* Returns the response, or NULL with *error.  The session must be connected. */
 void *auth_call(struct client_session *s, const ProtobufCMessage *request,
                 struct error *error);
-/* The same, but discards the response. */
-bool auth_succeeds(struct client_session *s, const void *request, struct error *error);
 /* Like client_session_ask(); the type of the request selects the method. */
 void *auth_ask(struct client_session *s, const void *request);
 /* Sends a request.  Prints the given line as simple output, else the response. */

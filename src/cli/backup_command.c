@@ -20,7 +20,6 @@
 #include "cli/words.h"
 #include "fleet/catalog/catalog.h"
 #include "fleet/catalog/message.h"
-#include "format/wire/failure.h"
 #include "pb/t4pb/database.pb-c.h"
 #include "plugin/object/seal.h"
 #include "server/progress.h"

@@ -201,12 +201,8 @@ renew_clients(const struct invocation *v, struct authority *a, struct error *err
 static const char *
 file_path(const struct invocation *v, const char *name, const char *ending)
 {
-    const char *dir = ((const struct cert_flags *)v->flags)->dir;
-    size_t n = strlen(dir) + strlen(name) + strlen(ending) + sizeof "/.";
-    char *path = pool_alloc(v->pool, n);
-
-    snprintf(path, n, "%s/%s.%s", dir, name, ending);
-    return path;
+    return pool_printf(v->pool, "%s/%s.%s", ((const struct cert_flags *)v->flags)->dir,
+                       name, ending);
 }
 
 static void

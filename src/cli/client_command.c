@@ -411,9 +411,8 @@ client_free_answer(void *message)
 static _Atomic bool interrupted; /* the handler may run on one of gRPC's threads */
 
 static void
-interrupt(int number)
+interrupt(int)
 {
-    (void)number;
     atomic_store(&interrupted, true);
 }
 

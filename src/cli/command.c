@@ -6,7 +6,6 @@
 #include "cli/command.h"
 
 #include <errno.h>
-#include <stdarg.h>
 #include <string.h>
 
 #include "cli/answer_print.h"
@@ -57,11 +56,8 @@ int
 misused(const struct invocation *v, const char *hint, const char *format, ...)
 {
     struct error error = {.status = T4_E_INVALID};
-    va_list list;
 
-    va_start(list, format);
-    vsnprintf(error.message, sizeof error.message, format, list);
-    va_end(list);
+    format_arguments(error.message, format);
     snprintf(error.hint, sizeof error.hint, "%s", hint);
     return complain(v, &error, EXIT_USAGE);
 }

@@ -11,7 +11,6 @@
 #ifndef CLI_COMMAND_H
 #define CLI_COMMAND_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -144,6 +143,7 @@ struct pool {
 void *pool_alloc(struct pool *p, size_t n); /* zeroed */
 char *pool_printf(struct pool *p, const char *format, ...)
     __attribute__((format(printf, 2, 3), nonnull(2)));
+char *pool_copy(struct pool *p, struct t4_slice bytes); /* adds a NUL */
 void pool_free(struct pool *p);
 
 /* Those of every client command: client_flags in words.h. */

@@ -15,7 +15,6 @@
 #include "cli/commands.h"
 #include "cli/context.h"
 #include "cli/context_file.h"
-#include "cli/endpoints.h"
 #include "cli/help.h"
 #include "cli/output.h"
 #include "cli/words.h"

@@ -257,13 +257,6 @@ contexts_unlock(struct contexts *all)
     all->lock = -1;
 }
 
-static void
-fill_with_slice(void *slice, const struct env_stat *st, struct buffer *text)
-{
-    (void)st;
-    buffer_append_slice(text, *(const struct t4_slice *)slice);
-}
-
 /* A new name leaves the old context intact until the file of contexts is replaced. */
 static t4_status
 save_content(const struct contexts *all, struct context *c, enum context_field field,
@@ -280,8 +273,8 @@ save_content(const struct contexts *all, struct context *c, enum context_field f
             pool_printf(all->pool, "%s.%s.%u", c->name, context_field_name[field], ++n);
         c->value[field] = pool_printf(all->pool, "%s/%s", folder, name);
     } while (access(c->value[field], F_OK) == 0);
-    return env_replace_file(env_posix(), folder, name, fill_with_slice,
-                            &c->content[field], error);
+    return env_replace_file(env_posix(), folder, name, env_fill_slice, &c->content[field],
+                            error);
 }
 
 static int
@@ -362,7 +355,7 @@ contexts_save(struct contexts *all, struct error *error)
         return error_wrap(error, "cannot save %s", all->path);
     return env_replace_file(env_posix(), folder_of_contexts(all),
                             basename(pool_printf(all->pool, "%s", all->path)),
-                            fill_with_slice, &text, error);
+                            env_fill_slice, &text, error);
 }
 
 static bool

@@ -369,11 +369,9 @@ read_moment(const struct invocation *v, const char *text, json_t *request)
     struct error error = {0};
     struct when_moment m;
 
-    if (when_parse_moment(text, env->wall_ns(env->state) / MILLISECOND, &m, &error) !=
-        T4_OK)
+    if (when_parse_moment(text, env_wall_ms(env), &m, &error) != T4_OK)
         return complain(v, &error, EXIT_USAGE);
-    if (m.mark != NULL &&
-        !when_parse_age(text, env->wall_ns(env->state) / MILLISECOND, &m.ms))
+    if (m.mark != NULL && !when_parse_age(text, env_wall_ms(env), &m.ms))
         return misused(v, "t4 mark --list shows the revision of a mark",
                        "--at must be a revision or a time");
     member_set_int(request, "template_revision", m.revision);

@@ -14,7 +14,6 @@
 #include "cli/answer_print.h"
 #include "cli/client_command.h"
 #include "cli/words.h"
-#include "server/options.h"
 #include "server/run.h"
 
 #define NOTICED_MAX 1000 /* binary values that we look at for a hint */
@@ -25,12 +24,6 @@ bool
 is_format_setting(const char *name)
 {
     return name_matches("value-formats plugin-dir plugin-option", name);
-}
-
-static char *
-copy_text(struct pool *pool, const char *text)
-{
-    return memcpy(pool_alloc(pool, strlen(text) + 1), text, strlen(text) + 1);
 }
 
 /* The command's own flag, or else the setting of t4 run, or else the variable. */
@@ -49,7 +42,7 @@ plugin_options(const struct invocation *v, const struct decode_flags *f)
 {
     const char *variable = environment_value(v->environment, "T4_PLUGIN_OPTION");
     struct text_list list = {0};
-    char *rest = variable != NULL ? copy_text(v->pool, variable) : NULL;
+    char *rest = variable != NULL ? pool_copy(v->pool, slice_str(variable)) : NULL;
 
     if (f->plugin_options.n > 0)
         return f->plugin_options;
@@ -69,10 +62,8 @@ is_for_format(const char *option, const char *names)
 {
     size_t n = strcspn(option, ".");
 
-    for (const char *p = names; *p != '\0'; p += strcspn(p, ","), p += *p == ',')
-        if (strcspn(p, ",") == n && strncmp(p, option, n) == 0)
-            return option[n] == '.' && strchr(option, '=') != NULL;
-    return false;
+    return value_list_has(names, slice_of(option, n)) && option[n] == '.' &&
+           strchr(option, '=') != NULL;
 }
 
 static const char *
@@ -93,7 +84,8 @@ load(struct decoding *d, struct error *error)
     size_t n = 0;
 
     for (size_t i = 0; i < options.n; i++) {
-        char *text = copy_text(v->pool, options.text[i]), *name = strsep(&text, "=");
+        char *text = pool_copy(v->pool, slice_str(options.text[i])),
+             *name = strsep(&text, "=");
 
         /* The variable and the settings may also be meant for a store's plugin. */
         if (is_for_format(options.text[i], names != NULL ? names : FORMATS_DEFAULT)) {

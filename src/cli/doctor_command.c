@@ -84,15 +84,6 @@ print_remedy(const struct target *t, const T4__V1__Finding *f, bool is_fleet)
 }
 
 static void
-print_sentences(const char *start, const char *text)
-{
-    if (for_people())
-        help_print_after(stdout, start, text);
-    else
-        printf("%s%s\n", start, text);
-}
-
-static void
 print_finding(const T4__V1__Finding *f, size_t n_checked, bool is_first_of_check)
 {
     struct buffer text = {0};
@@ -104,12 +95,12 @@ print_finding(const T4__V1__Finding *f, size_t n_checked, bool is_first_of_check
         buffer_printf(&text, "%s%s%s", i == 0 ? " (reported by " : ", ", f->servers[i],
                       i + 1 == f->n_servers ? ")" : "");
     buffer_append_u8(&text, '\0');
-    print_sentences(INDENT, (const char *)text.data);
+    print_sentence(INDENT, (const char *)text.data);
     buffer_free(&text);
     if (f->reason[0] != '\0')
-        print_sentences(INDENT "reason: ", f->reason);
+        print_sentence(INDENT "reason: ", f->reason);
     if (is_first_of_check)
-        print_sentences(INDENT, f->advice);
+        print_sentence(INDENT, f->advice);
 }
 
 static void
@@ -227,8 +218,7 @@ add_visit(void *arg, const char *endpoint)
 
         *one = (struct visit){.v = *all->v,
                               .session = {.v = &one->v, .queue = client_queue_new()}};
-        one->v.client.endpoints =
-            strcpy(pool_alloc(all->v->pool, strlen(endpoint) + 1), endpoint);
+        one->v.client.endpoints = pool_copy(all->v->pool, slice_str(endpoint));
     }
     all->n++;
     return true;

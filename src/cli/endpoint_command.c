@@ -308,13 +308,11 @@ print_health(struct round *r, const char *endpoint, const char *took, const char
 }
 
 static int
-report_health(struct round *r, struct client *c, const char *endpoint,
-              struct error *error)
+report_health(struct round *r, struct client *c, const char *endpoint, struct error *)
 {
     uint64_t began = posix_now_ns();
     char why[600], took[64];
 
-    (void)error;
     examine(r, c, why, sizeof why);
     snprintf(took, sizeof took, "%.6fms", (double)(posix_now_ns() - began) / 1e6);
     print_health(r, endpoint, took, why);

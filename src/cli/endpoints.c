@@ -66,11 +66,10 @@ struct connecting {
 };
 
 static bool
-count(void *arg, const char *endpoint)
+count(void *arg, const char *)
 {
     struct connecting *c = arg;
 
-    (void)endpoint;
     c->n++;
     return true;
 }

@@ -43,7 +43,7 @@ work_file(const struct transfer_job *j, const char *name)
 
 /* Describes everything that the output depends on. */
 static void
-request_text(void *job, const struct env_stat *unused, struct buffer *text)
+request_text(void *job, const struct env_stat *, struct buffer *text)
 {
     const struct invocation *v = ((const struct transfer_job *)job)->v;
     const struct export_flags *f = v->flags;
@@ -52,7 +52,6 @@ request_text(void *job, const struct env_stat *unused, struct buffer *text)
     struct env *env = env_posix();
     struct env_stat st = {0};
 
-    (void)unused;
     if (f->from != NULL)
         env->stat(env->state, f->from, &st, NULL);
     buffer_printf(text, "%s %" PRId64 " %d %d %" PRIu64 " %" PRIu64 "\n%s\n%s\n",

@@ -11,12 +11,10 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <string.h>
 
 #include "base/env/env.h"
 #include "base/env/when.h"
 #include "base/hints.h"
-#include "base/units.h"
 #include "cli/commands.h"
 #include "cli/given_store.h"
 #include "cli/output.h"

@@ -13,7 +13,6 @@
 #include "cli/endpoints.h"
 #include "cli/travel_ask.h"
 #include "cli/words.h"
-#include "data/branch/branch.h"
 #include "plugin/object/seal.h"
 #include "server/fleet_start.h"
 #include "server/run.h"
@@ -37,7 +36,7 @@ directory_around_store(const struct invocation *v, const char *url,
     if (url == NULL || !name_matches("file://*", url))
         return NULL;
     url += strlen("file://");
-    path = strcpy(pool_alloc(v->pool, strlen(url) + 1), url);
+    path = pool_copy(v->pool, slice_str(url));
     for (size_t n = strlen(path); n > 0 && path[n - 1] == '/';)
         path[--n] = '\0';
     if (!name_matches("*/store", path))
@@ -132,7 +131,7 @@ given_store_flags(const struct invocation *v, const char **url, struct error *er
             status = error_set(error, T4_E_INVALID,
                                "both --object-store and a bucket are given");
         else
-            *url = strcpy(pool_alloc(v->pool, strlen(made) + 1), made);
+            *url = pool_copy(v->pool, slice_str(made));
     }
     run_options_free(&o);
     return status;
@@ -186,7 +185,7 @@ given_copy_url(const struct invocation *v, const struct run_options *o,
                const char *source, const char *target)
 {
     char *made = seal_copy_url(source, target, o->set.standby.unsealed);
-    const char *url = strcpy(pool_alloc(v->pool, strlen(made) + 1), made);
+    const char *url = pool_copy(v->pool, slice_str(made));
 
     mem_free(made);
     if (strcmp(url, target) != 0)

@@ -78,4 +78,10 @@ t4_status given_check_copy(const struct invocation *v, const struct run_options 
 /* True if opening this URL or data directory would create a folder, which a dry run must not. */
 bool given_place_is_new(const char *place);
 
+static inline bool
+is_url(const char *word)
+{
+    return word != NULL && strstr(word, "://") != NULL;
+}
+
 #endif

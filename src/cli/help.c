@@ -8,33 +8,12 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/output.h"
 #include "cli/words.h"
 #include "server/options.h"
+#include "server/values.h"
 
 #define COLUMN 24 /* where the text of a flag begins */
-#define WIDTH 80
-
-/* Continues the line at `column`, and indents further lines by `indent`. */
-static void
-print_wrapped(FILE *out, const char *text, int column, int indent)
-{
-    bool first = true;
-
-    while (*text != '\0') {
-        int n = (int)strcspn(text, " ");
-
-        if (!first && column + 1 + n > WIDTH) {
-            fprintf(out, "\n%*s", indent, "");
-            column = indent;
-            first = true;
-        }
-        column += fprintf(out, "%s%.*s", first ? "" : " ", n, text);
-        first = false;
-        text += n;
-        text += strspn(text, " ");
-    }
-    fputc('\n', out);
-}
 
 void
 help_print_after(FILE *out, const char *start, const char *text)
@@ -42,6 +21,15 @@ help_print_after(FILE *out, const char *start, const char *text)
     int column = fprintf(out, "%s", start);
 
     print_wrapped(out, text, column, column);
+}
+
+void
+print_sentence(const char *start, const char *text)
+{
+    if (for_people())
+        help_print_after(stdout, start, text);
+    else
+        printf("%s%s\n", start, text);
 }
 
 /* "(T4_ENDPOINTS; default 5s)", or nothing. */

@@ -17,6 +17,8 @@ bool help_is_brief(const FILE *out, const struct invocation *v);
 void help_print_pair(FILE *out, const char *left, const char *text);
 /* The same, with `text` right behind `start`. */
 void help_print_after(FILE *out, const char *start, const char *text);
+/* To standard output, and wrapped only for people. */
+void print_sentence(const char *start, const char *text);
 /* A flag is listed unless it is hidden, or the table `overriding` (or NULL) redefines it. */
 bool help_lists_flag(const struct flag *f, const struct flag *overriding);
 void help_print_flag(FILE *out, const struct flag *f);

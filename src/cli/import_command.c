@@ -33,12 +33,6 @@ struct import {
     bool holds_directory;
 };
 
-static bool
-is_url(const char *place)
-{
-    return place != NULL && strstr(place, "://") != NULL;
-}
-
 static t4_status
 open_place(struct import *m, const char *name, struct transfer_place *out,
            struct error *error)
@@ -155,9 +149,8 @@ show_upload(void *job, uint64_t done, uint64_t all)
 
 /* The report precedes the mark's removal, because no retry could print it after that. */
 static t4_status
-finish(void *job, struct error *error)
+finish(void *job, struct error *)
 {
-    (void)error;
     job_clear_work(job);
     job_report(job, stdout);
     return T4_OK;
@@ -251,8 +244,7 @@ run_import(struct import *m, const struct import_flags *f, struct error *error)
     if (status == T4_OK)
         status = convert(m, f, error);
     job_end(&m->job, status != T4_OK);
-    if (o->source.store != NULL)
-        object_close(o->source.store);
+    object_close(o->source.store);
     if (o->ancestor.store != NULL)
         object_close(o->ancestor.store);
     backends_close(&m->target);

@@ -9,14 +9,12 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/encode.h"
 #include "base/env/file.h"
 #include "base/json_writer.h"
-#include "base/memory.h"
 #include "base/report.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
@@ -173,7 +171,7 @@ bytes_of(struct look *l, const char *text, struct t4_slice *out, struct error *e
 static struct t4_slice
 pool_slice(struct pool *pool, struct t4_slice s)
 {
-    return slice_of(memcpy(pool_alloc(pool, s.len + 1), s.data, s.len), s.len);
+    return slice_of(pool_copy(pool, s), s.len);
 }
 
 /* Narrows [lo, hi) to the selected objects. */
@@ -219,16 +217,6 @@ range_of(struct look *l, struct t4_slice *lo, struct t4_slice *hi, struct error 
 
 /* --- the source ------------------------------------------------------------------------------------ */
 
-static bool
-has_sound_engine_aside(const struct inspection_options *o)
-{
-    char *path = env_path(o->data_dir, NODE_ASIDE_IS_SOUND);
-    bool has = o->env->stat(o->env->state, path, &(struct env_stat){0}, NULL) == T4_OK;
-
-    mem_free(path);
-    return has;
-}
-
 static t4_status
 open_directory(struct look *l, struct error *error)
 {
@@ -251,7 +239,7 @@ open_directory(struct look *l, struct error *error)
     /* A start that was refused may have left the only copy of the older entries there. */
     if ((status == T4_E_BUSY ||
          (status == T4_OK && inspection_facts(l->inspection)->index == 0)) &&
-        has_sound_engine_aside(&options)) {
+        env_has_file(options.env, options.data_dir, NODE_ASIDE_IS_SOUND)) {
         inspection_close(l->inspection);
         options.engine_folder = NODE_ENGINE_ASIDE;
         status = inspection_open(&options, &l->inspection, error);
@@ -387,8 +375,7 @@ close_source(struct look *l)
     decoding_end(&l->decoding);
     buffer_free(&l->held_value);
     inspection_close(l->inspection);
-    if (l->plugin != NULL)
-        plugin_unload(l->plugin);
+    plugin_unload(l->plugin);
     remote_end(&l->remote);
     client_free(l->remote.client);
     client_queue_free(l->queue);
@@ -502,8 +489,7 @@ directory_keys(struct look *l, struct t4_slice lo, struct t4_slice hi,
     do {
         f.skip_to = slice_of(NULL, 0);
         status = inspection_scan(l->inspection, &q, error);
-        buffer_clear(&next);
-        buffer_append_slice(&next, f.skip_to);
+        buffer_assign(&next, f.skip_to);
         q.lo = buffer_slice(&next);
     } while (status == T4_OK && q.lo.len > 0);
     buffer_free(&next);
@@ -789,11 +775,10 @@ get(struct look *l, struct error *error)
 /* --- count --------------------------------------------------------------------------------------------- */
 
 static bool
-count_one(void *arg, const struct inspected_version *v)
+count_one(void *arg, const struct inspected_version *)
 {
     uint64_t *n = arg;
 
-    (void)v;
     ++*n;
     return true;
 }
@@ -854,8 +839,7 @@ give_history(void *arg, const struct inspected_version *v)
         rows_history(&l->rows, v, NULL);
         return true;
     }
-    buffer_clear(&l->held_value);
-    buffer_append_slice(&l->held_value, v->value);
+    buffer_assign(&l->held_value, v->value);
     key = l->held.key;
     l->held = *v;
     l->held.key = key;

@@ -379,10 +379,8 @@ read_events(struct remote *r, struct t4_slice lo, struct t4_slice hi, int64_t fr
 /* --- the beginning ------------------------------------------------------------------------------ */
 
 static bool
-enough(void *arg, const Mvccpb__Event *e)
+enough(void *, const Mvccpb__Event *)
 {
-    (void)arg;
-    (void)e;
     return false;
 }
 

@@ -29,8 +29,7 @@ is_printable(struct t4_slice s)
     for (size_t i = 0; i < s.len;) {
         size_t n = utf8_length(s.data + i, s.len - i);
 
-        if (n == 0 || s.data[i] < ' ' || s.data[i] == 0x7f ||
-            (n == 2 && s.data[i] == 0xc2 && s.data[i + 1] < 0xa0))
+        if (n == 0 || utf8_is_control(s.data + i))
             return false;
         i += n;
     }
@@ -45,7 +44,8 @@ json_bytes_append(struct buffer *out, const char *name, struct t4_slice bytes)
     jw_bytes(out, name, bytes);
 }
 
-void
+/* Writes "decoded" or "decode_error", and "value" if the stored bytes may be shown. */
+static void
 json_value_append(struct buffer *out, const struct decoder *decoder,
                   const struct t4_row *row)
 {
@@ -190,7 +190,6 @@ cell_cut(struct rows *r, size_t column, struct t4_slice s, size_t most)
         buffer_append_u8(&r->cells, '"');
     for (size_t i = 0; !plain && i < shown;) {
         size_t n = utf8_length(s.data + i, shown - i);
-        char escaped[8];
 
         if (n > 0 && is_printable(slice_of(s.data + i, n))) {
             if (s.data[i] == '"' || s.data[i] == '\\')
@@ -198,18 +197,13 @@ cell_cut(struct rows *r, size_t column, struct t4_slice s, size_t most)
             buffer_append(&r->cells, s.data + i, n);
             i += n;
         } else {
-            snprintf(escaped, sizeof escaped, "\\x%02x", s.data[i++]);
-            buffer_append_text(&r->cells, escaped);
+            buffer_printf(&r->cells, "\\x%02x", s.data[i++]);
         }
     }
     if (!plain)
         buffer_append_u8(&r->cells, '"');
-    if (shown < s.len) {
-        char rest[48];
-
-        snprintf(rest, sizeof rest, "... (%s)", size_or_number(s.len, " bytes").text);
-        buffer_append_text(&r->cells, rest);
-    }
+    if (shown < s.len)
+        buffer_printf(&r->cells, "... (%s)", size_or_number(s.len, " bytes").text);
     cell_end(r, column, start);
 }
 
@@ -348,8 +342,8 @@ rows_begin_history(struct rows *r, bool json, const struct origins *origins,
         r->columns -= 4;
 }
 
-static void
-cell_optional(struct rows *r, size_t column, struct t4_slice s)
+void
+rows_cell_optional(struct rows *r, size_t column, struct t4_slice s)
 {
     if (s.len > 0)
         rows_cell_bytes(r, column, s);
@@ -370,10 +364,10 @@ author_cells(struct rows *r, size_t column, const t4_transaction *t)
         buffer_append_text(&via, ":");
         buffer_append_slice(&via, t->name);
     }
-    cell_optional(r, column, slice_str(time));
-    cell_optional(r, column + 1, buffer_slice(&via));
-    cell_optional(r, column + 2, t->user);
-    cell_optional(r, column + 3, t->request_id);
+    rows_cell_optional(r, column, slice_str(time));
+    rows_cell_optional(r, column + 1, buffer_slice(&via));
+    rows_cell_optional(r, column + 2, t->user);
+    rows_cell_optional(r, column + 3, t->request_id);
     buffer_free(&via);
 }
 
@@ -414,7 +408,7 @@ rows_history(struct rows *r, const struct inspected_version *v,
         if (r->decoder != NULL) {
             struct t4_write write = manager_of(r->decoder, before, after);
 
-            cell_optional(r, 4, slice_str(write.tool));
+            rows_cell_optional(r, 4, slice_str(write.tool));
             append_version(&r->below, r->decoder, before, after);
         } else {
             rows_cell_bytes(r, 4, v->value);
@@ -744,7 +738,7 @@ rows_transaction(struct rows *r, const t4_transaction *t)
     cell_number(r, 0, t->revision);
     author_cells(r, 1, t);
     if (r->decoder != NULL)
-        cell_optional(r, 5, t->manager);
+        rows_cell_optional(r, 5, t->manager);
     if (r->decoder != NULL && t->n_keys > 0) {
         object_rows(r, t);
         return;

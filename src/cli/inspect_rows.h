@@ -59,6 +59,7 @@ void rows_transaction(struct rows *r, const t4_transaction *t);
 void rows_begin(struct rows *r, bool json, const char *const *heading);
 void rows_cell_text(struct rows *r, size_t column, const char *text);
 void rows_cell_bytes(struct rows *r, size_t column, struct t4_slice s); /* escapes them */
+void rows_cell_optional(struct rows *r, size_t column, struct t4_slice s); /* or "-" */
 /* The object's label, or the key.  `value` may be empty. */
 void rows_cell_object(struct rows *r, size_t column, const struct decoder *decoder,
                       struct t4_slice key, struct t4_slice value);
@@ -70,9 +71,6 @@ void rows_end(struct rows *r);
 
 /* "name":"text","name_base64":"..." (the first only if it is valid UTF-8). */
 void json_bytes_append(struct buffer *out, const char *name, struct t4_slice bytes);
-/* Writes "decoded" or "decode_error", and "value" if the stored bytes may be shown. */
-void json_value_append(struct buffer *out, const struct decoder *decoder,
-                       const struct t4_row *row);
 /* Sets *row, and returns it; or NULL if `v` is NULL or a deletion. */
 const struct t4_row *row_of_version(const struct inspected_version *v,
                                     struct t4_row *row);

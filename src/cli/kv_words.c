@@ -13,6 +13,7 @@
 
 #include "base/bounds.h"
 #include "base/buffer.h"
+#include "cli/answer_print.h"
 
 static uint8_t zero_key[1] = {0}; /* the smallest key; as a range end, unbounded */
 
@@ -26,23 +27,10 @@ void
 range_of_prefix(struct pool *pool, ProtobufCBinaryData *key,
                 ProtobufCBinaryData *range_end)
 {
-    size_t n = key->len;
-    uint8_t *end;
-
-    while (n > 0 && key->data[n - 1] == 0xff)
-        n--;
-    if (n == 0) {
-        bool empty = key->len == 0;
-
-        *range_end = (ProtobufCBinaryData){1, zero_key};
-        if (empty)
-            *key = *range_end;
-        return;
-    }
-    end = pool_alloc(pool, n);
-    memcpy(end, key->data, n);
-    end[n - 1]++;
-    *range_end = (ProtobufCBinaryData){n, end};
+    *range_end =
+        data_of(range_prefix_end(slice_of_data(key), pool_alloc(pool, key->len + 1)));
+    if (key->len == 0)
+        *key = *range_end;
 }
 
 void
@@ -57,8 +45,7 @@ struct t4_slice
 range_limit(struct pool *pool, struct t4_slice key, struct t4_slice range_end)
 {
     if (range_end.len == 0)
-        return slice_of(memcpy(pool_alloc(pool, key.len + 1), key.data, key.len),
-                        key.len + 1);
+        return slice_of(pool_copy(pool, key), key.len + 1);
     return slice_equal(range_end, slice_of(zero_key, 1)) ? slice_of(NULL, 0) : range_end;
 }
 

@@ -82,8 +82,7 @@ add_folded(struct folded *f, struct pool *pool, const t4_report *r)
         if (k == GROUPS_KEPT)
             continue;
         if (k == f->n)
-            f->group[f->n++].name = slice_of(
-                memcpy(pool_alloc(pool, name.len + 1), name.data, name.len), name.len);
+            f->group[f->n++].name = slice_of(pool_copy(pool, name), name.len);
         f->group[k].count += t->count;
     }
 }
@@ -285,8 +284,7 @@ find_time(struct travel_link *link, t4_moment *at, const char **mark, struct err
 {
     struct env *env = env_posix();
     uint64_t ms = 0;
-    bool is_age =
-        *mark != NULL && when_parse_age(*mark, env->wall_ns(env->state) / 1000000, &ms);
+    bool is_age = *mark != NULL && when_parse_age(*mark, env_wall_ms(env), &ms);
     const char *label =
         is_age ? pool_printf(link->v->pool, WHEN_MARK_PREFIX "%s", *mark) : *mark;
     t4_status status = at->revision > 0 || label != NULL
@@ -317,7 +315,7 @@ activity(struct invocation *v)
     int status = read_selection(&link, &q);
 
     if ((q.at.revision | q.at.time_ms) == 0 && q.at_mark == NULL)
-        q.at.time_ms = (int64_t)(env->wall_ns(env->state) / 1000000);
+        q.at.time_ms = (int64_t)env_wall_ms(env);
     if (status == EXIT_OK)
         status = travel_connect(&link);
     if (status == EXIT_OK &&

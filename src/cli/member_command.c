@@ -281,7 +281,7 @@ read_urls(const struct client_session *s, char ***urls, size_t *n)
     if (list == NULL || list[0] == '\0')
         return misused(s->v, "add --peer-urls=https://HOST:PORT",
                        "the member's peer URLs are missing");
-    copy = strcpy(pool_alloc(s->v->pool, strlen(list) + 1), list);
+    copy = pool_copy(s->v->pool, slice_str(list));
     *urls = pool_alloc(s->v->pool, (strlen(list) + 1) * sizeof **urls);
     while (copy != NULL)
         (*urls)[(*n)++] = strsep(&copy, ",");
@@ -500,8 +500,7 @@ look_for_leader(void *arg, const char *endpoint)
 
     client_free(s->client);
     s->client = NULL;
-    s->v->client.endpoints =
-        strcpy(pool_alloc(s->v->pool, strlen(endpoint) + 1), endpoint);
+    s->v->client.endpoints = pool_copy(s->v->pool, slice_str(endpoint));
     a = client_session_ask(s, "/etcdserverpb.Maintenance/Status", &request,
                            &etcdserverpb__status_response__descriptor);
     if (a != NULL && a->header != NULL && a->header->member_id == a->leader)

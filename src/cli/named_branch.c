@@ -11,10 +11,8 @@
 
 #include "cli/client_command.h"
 #include "cli/words.h"
-#include "data/branch/branch.h"
 #include "node/node.h"
 #include "pb/t4pb/branch.pb-c.h"
-#include "server/options.h"
 #include "server/run.h"
 
 /* main/a is another way to write a. */

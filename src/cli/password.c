@@ -9,7 +9,6 @@
 #include <signal.h>
 #include <string.h>
 #include <termios.h>
-#include <unistd.h>
 
 #include "api/client/client.h"
 #include "base/env/text.h"
@@ -34,7 +33,7 @@ read_line(struct pool *pool, struct text_reader *in, const char **out,
         status =
             error_set(error, T4_E_INVALID, "the password from %s is empty", in->name);
     if (status == T4_OK)
-        *out = memcpy(pool_alloc(pool, line.len + 1), line.data, line.len);
+        *out = pool_copy(pool, buffer_slice(&line));
     explicit_bzero(line.data, line.capacity);
     buffer_free(&line);
     return status;

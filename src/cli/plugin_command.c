@@ -55,11 +55,8 @@ read_line(struct pool *pool, const char *path, struct error *error)
     status = text_next(&r, &line, error);
     if (status == T4_E_NOTFOUND)
         error_set(error, T4_E_INVALID, "%s is empty", path);
-    if (status == T4_OK) {
-        text = pool_alloc(pool, line.len + 1);
-        if (line.len > 0)
-            memcpy(text, line.data, line.len);
-    }
+    if (status == T4_OK)
+        text = pool_copy(pool, buffer_slice(&line));
     explicit_bzero(line.data, line.capacity);
     buffer_free(&line);
     fclose(r.in);
@@ -78,8 +75,7 @@ read_setting(struct pool *pool, const char *text, struct plugin_setting *out,
         error_set(error, T4_E_INVALID, "--set is not of the form PLUGIN.NAME=VALUE");
         return error_hint(error, "for example: --set=s3.region=eu-west-1");
     }
-    name = pool_alloc(pool, (size_t)(equals - text) + 1);
-    memcpy(name, text, (size_t)(equals - text));
+    name = pool_copy(pool, slice_of(text, (size_t)(equals - text)));
     *out = (struct plugin_setting){name, equals + 1};
     if (equals[1] == '@')
         out->value = read_line(pool, equals + 2, error);
@@ -377,11 +373,8 @@ read_bytes(struct pool *pool, const json_t *text, struct t4_slice *out)
     bool is_valid =
         text == NULL || (json_is_string(text) &&
                          base64_decode(&bytes, slice_str(json_string_value(text))));
-    void *copy = pool_alloc(pool, bytes.len + 1);
 
-    if (bytes.len > 0)
-        memcpy(copy, bytes.data, bytes.len);
-    *out = slice_of(copy, bytes.len);
+    *out = slice_of(pool_copy(pool, buffer_slice(&bytes)), bytes.len);
     buffer_free(&bytes);
     return is_valid;
 }

@@ -91,7 +91,7 @@ quota_shown_name(struct pool *pool, struct t4_slice name)
     quoted_write(&quoted, name);
     if (quoted.len > name.len + 2 || memchr(name.data, ' ', name.len) != NULL)
         name = buffer_slice(&quoted);
-    text = memcpy(pool_alloc(pool, name.len + 1), name.data, name.len);
+    text = pool_copy(pool, name);
     buffer_free(&quoted);
     return text;
 }

@@ -6,11 +6,9 @@
 #include "cli/quoted.h"
 #include "base/encode.h"
 
-#include <ctype.h>
 #include <openssl/asn1.h>
 #include <openssl/crypto.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 /* Parses exactly n digits in the given base. */

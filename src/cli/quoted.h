@@ -8,8 +8,6 @@
 #ifndef CLI_QUOTED_H
 #define CLI_QUOTED_H
 
-#include <stdbool.h>
-
 #include "base/buffer.h"
 #include "cli/command.h"
 

@@ -31,12 +31,6 @@ takes_defaults(const struct invocation *v)
            !flag_typed(v, "gcs-bucket") && !client_flag_typed(v, "endpoints");
 }
 
-static bool
-is_url(const char *word)
-{
-    return strstr(word, "://") != NULL;
-}
-
 static void
 show_looking(const char *name)
 {

@@ -224,15 +224,6 @@ problem_of_copy(const struct found_copy *c)
 }
 
 static void
-print_sentence(const char *start, const char *text)
-{
-    if (for_people())
-        help_print_after(stdout, start, text);
-    else
-        printf("%s%s\n", start, text);
-}
-
-static void
 print_hosted(const struct invocation *v, const struct recovery_plan *p,
              const struct found_copy *c)
 {

@@ -564,8 +564,7 @@ copy_to_url(struct travel_link *l, const struct travel_request *q, const char *u
         status = travel_copy(&l->context, q, target, f->keep_revisions, f->above_revision,
                              r, error);
     travel_warn_of_clock(l, r);
-    if (target != NULL)
-        object_close(target);
+    object_close(target);
     return status;
 }
 

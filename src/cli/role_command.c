@@ -34,12 +34,6 @@ permission_type_parse(const char *word, Authpb__Permission__Type *out)
 }
 
 static bool
-is_open_end(ProtobufCBinaryData end)
-{
-    return end.len == 1 && end.data[0] == 0;
-}
-
-static bool
 is_prefix(struct pool *pool, const Authpb__Permission *p)
 {
     ProtobufCBinaryData key = p->key, end;
@@ -70,7 +64,7 @@ print_permissions(struct pool *pool, const Etcdserverpb__AuthRoleGetResponse *r,
             continue;
         if (p->range_end.len == 0) {
             print_key("\t", p->key, "");
-        } else if (is_open_end(p->range_end)) {
+        } else if (range_is_open(slice_of_data(&p->range_end))) {
             print_key("\t[", p->key, ", " OPEN_ENDED);
         } else {
             print_key("\t[", p->key, "");
@@ -221,7 +215,7 @@ revoke(struct client_session *s)
     if (r.range_end.len == 0)
         return auth_change(s, &r, "Permission of key %s is revoked from role %s", key,
                            r.role);
-    if (is_open_end(r.range_end))
+    if (range_is_open(slice_of_data(&r.range_end)))
         return auth_change(
             s, &r, "Permission of range [%s, " OPEN_ENDED " is revoked from role %s", key,
             r.role);

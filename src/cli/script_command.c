@@ -226,9 +226,8 @@ print_trigger(const T4__V1__Trigger *t)
 }
 
 static void
-print_contents(const struct invocation *v, const T4__V1__Module *m)
+print_contents(const struct invocation *, const T4__V1__Module *m)
 {
-    (void)v;
     printf("%s: version %" PRIu64 "\n", m->name, m->version);
     for (size_t i = 0; i < m->n_dependencies; i++)
         printf("  requires %s\n", m->dependencies[i]);
@@ -246,9 +245,8 @@ list(struct client_session *s)
 }
 
 static void
-print_source(const struct invocation *v, const T4__V1__Module *m)
+print_source(const struct invocation *, const T4__V1__Module *m)
 {
-    (void)v;
     fwrite(m->source.data, 1, m->source.len, stdout);
 }
 
@@ -259,11 +257,10 @@ show(struct client_session *s)
 }
 
 static void
-print_version(const struct invocation *v, const T4__V1__Module *m)
+print_version(const struct invocation *, const T4__V1__Module *m)
 {
     char when[WHEN_BYTES];
 
-    (void)v;
     printf("%c %" PRIu64 "  %s  %.12s", m->current ? '*' : ' ', m->version,
            when_format((uint64_t)m->time_ms, when), m->sha256);
     script_print_user(m->author);
@@ -409,14 +406,6 @@ struct diff_side {
     struct t4_slice source;
 };
 
-static char *
-copy_to_pool(struct pool *pool, struct t4_slice s)
-{
-    char *copy = pool_alloc(pool, s.len + 1);
-
-    return s.len > 0 ? memcpy(copy, s.data, s.len) : copy;
-}
-
 static bool
 fetch_side(struct client_session *s, const char *name, const char *version,
            struct diff_side *side)
@@ -430,9 +419,9 @@ fetch_side(struct client_session *s, const char *name, const char *version,
         char label[128];
 
         snprintf(label, sizeof label, "%.64s@%" PRIu64, m->name, m->version);
-        side->label = copy_to_pool(s->v->pool, slice_str(label));
+        side->label = pool_copy(s->v->pool, slice_str(label));
         side->source =
-            slice_of(copy_to_pool(s->v->pool, slice_of(m->source.data, m->source.len)),
+            slice_of(pool_copy(s->v->pool, slice_of(m->source.data, m->source.len)),
                      m->source.len);
     }
     client_free_answer(response);
@@ -483,7 +472,7 @@ diff_file(struct client_session *s, const struct script_file *file)
     struct error error = {0};
 
     if (script_header_parse(side.source, &header, &error) == T4_OK)
-        return print_diff(s, copy_to_pool(s->v->pool, header.name), NULL, side);
+        return print_diff(s, pool_copy(s->v->pool, header.name), NULL, side);
     error_wrap(&error, "%s", file->path);
     return complain(s->v, &error, EXIT_FAILED);
 }

@@ -245,9 +245,8 @@ snapshot_download(struct client_session *s, const char *path, bool may_be_stale,
 }
 
 static void
-show_progress(void *arg, uint64_t bytes, uint64_t all)
+show_progress(void *, uint64_t bytes, uint64_t all)
 {
-    (void)arg;
     task_step(task_current(), "downloading", TASK_BYTES, all);
     task_advance(task_current(), TASK_BYTES, bytes);
 }

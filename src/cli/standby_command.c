@@ -8,7 +8,6 @@
 #include <inttypes.h>
 #include <sys/stat.h>
 
-#include "base/env/when.h"
 #include "base/hints.h"
 #include "base/memory.h"
 #include "base/report.h"
@@ -43,9 +42,8 @@ struct site_job {
 };
 
 static void
-show_site_wait(void *arg, const char *what)
+show_site_wait(void *, const char *what)
 {
-    (void)arg;
     progress_show("waiting: %s", what);
 }
 

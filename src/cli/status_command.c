@@ -8,14 +8,10 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/commit_rule.h"
-#include "base/env/env.h"
 #include "base/hints.h"
-#include "base/memory.h"
 #include "base/report.h"
 #include "cli/client_command.h"
 #include "cli/commands.h"
@@ -24,7 +20,6 @@
 #include "cli/named_branch.h"
 #include "cli/output.h"
 #include "cli/unused.h"
-#include "cli/words.h"
 #include "format/archive.h"
 #include "format/codec/codec.h"
 #include "format/entry.h"
@@ -130,10 +125,9 @@ last_entry(const struct segment *s, struct newest *out)
     if (decompress_append(&raw, s->payload, s->raw_bytes)) {
         r = reader_of(buffer_slice(&raw));
         while (segment_entry_next(&r, &bytes)) {
-            struct byte_reader head = reader_of(bytes);
             struct entry e;
 
-            if (!entry_decode_head(&head, &e))
+            if (!entry_head(bytes, &e))
                 break;
             *out = (struct newest){e.index, e.time_ms, e.revision};
             found = true;
@@ -441,14 +435,13 @@ show_server(struct invocation *v, struct error *error)
 }
 
 static int
-show_store(const struct invocation *v, const struct run_options *o,
+show_store(const struct invocation *v, const struct run_options *,
            struct object_store *store)
 {
     struct report r = {0};
     struct error error = {0};
     t4_status status;
 
-    (void)o;
     progress_begin("status", "nothing was changed", NULL);
     progress_show("reading %s", object_url(store));
     status = look(store, &r, &error);

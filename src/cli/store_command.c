@@ -17,7 +17,6 @@
 #include <sys/stat.h>
 
 #include "base/memory.h"
-#include "base/units.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"

@@ -13,7 +13,6 @@
 #include "cli/commands.h"
 #include "cli/given_store.h"
 #include "cli/output.h"
-#include "cli/words.h"
 #include "format/site.h"
 #include "server/fleet_start.h"
 #include "server/progress.h"

@@ -10,13 +10,10 @@
 #include <unistd.h>
 
 #include "base/hints.h"
-#include "base/memory.h"
 #include "cli/commands.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
 #include "cli/output.h"
-#include "cli/words.h"
-#include "data/branch/branch.h"
 #include "node/node.h"
 #include "plugin/object/probe.h"
 #include "recover/repair/repair.h"

@@ -80,9 +80,8 @@ ask(void *arg, size_t i, const T4__V1__ReseedRequest *q, T4__V1__ReseedResponse 
 }
 
 static void
-say(void *arg, const char *line)
+say(void *, const char *line)
 {
-    (void)arg;
     progress_hold(true);
     if (!PRINT_FACTS(TEXT_FACT("message", line)))
         puts(line);
@@ -96,7 +95,7 @@ add_name(void *arg, const char *name)
     struct donors *d = arg;
 
     if (d->n <= DONORS_MAX)
-        d->name[d->n++] = strcpy(pool_alloc(d->session->v->pool, strlen(name) + 1), name);
+        d->name[d->n++] = pool_copy(d->session->v->pool, slice_str(name));
     return true;
 }
 

@@ -26,10 +26,8 @@
 static const char *
 keep(const struct invocation *v, struct buffer *b)
 {
-    char *text = pool_alloc(v->pool, b->len + 1);
+    char *text = pool_copy(v->pool, buffer_slice(b));
 
-    if (b->len > 0)
-        memcpy(text, b->data, b->len);
     buffer_free(b);
     return text;
 }

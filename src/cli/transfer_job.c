@@ -24,11 +24,7 @@
 const char *
 job_join(const struct transfer_job *j, const char *a, const char *b)
 {
-    size_t n = strlen(a) + strlen(b) + 1;
-    char *text = pool_alloc(j->v->pool, n);
-
-    snprintf(text, n, "%s%s", a, b);
-    return text;
+    return pool_printf(j->v->pool, "%s%s", a, b);
 }
 
 /* Its name is predictable and we trust its files, so nobody else may write there. */

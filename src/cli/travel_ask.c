@@ -7,11 +7,8 @@
 
 #include <sys/stat.h>
 
-#include "base/assert.h"
-#include "base/env/file.h"
 #include "base/env/when.h"
 #include "base/log.h"
-#include "base/memory.h"
 #include "base/parse.h"
 #include "cli/endpoints.h"
 #include "cli/given_store.h"
@@ -49,21 +46,14 @@ travel_key_list(struct invocation *v, struct text_list list)
     return keys;
 }
 
-static uint64_t
-now_ms(void)
-{
-    struct env *env = env_posix();
-
-    return env->wall_ns(env->state) / 1000000;
-}
-
 t4_status
 travel_parse_moment(const char *text, t4_moment *out, const char **mark,
                     struct error *error)
 {
     struct when_moment m = {0};
-    t4_status status =
-        strcmp(text, "now") == 0 ? T4_OK : when_parse_moment(text, now_ms(), &m, error);
+    t4_status status = strcmp(text, "now") == 0
+                           ? T4_OK
+                           : when_parse_moment(text, env_wall_ms(env_posix()), &m, error);
 
     *out = (t4_moment){m.revision, (int64_t)m.ms, 0};
     *mark = m.mark;
@@ -74,12 +64,12 @@ travel_parse_moment(const char *text, t4_moment *out, const char **mark,
 static t4_status
 parse_time(const char *text, struct when_moment *m, struct error *error)
 {
-    t4_status status = when_parse_moment(text, now_ms(), m, error);
+    t4_status status = when_parse_moment(text, env_wall_ms(env_posix()), m, error);
 
     if (status != T4_OK || m->revision == 0)
         return status;
     m->revision = 0;
-    return when_parse(text, now_ms(), &m->ms, error);
+    return when_parse(text, env_wall_ms(env_posix()), &m->ms, error);
 }
 
 t4_status
@@ -94,7 +84,7 @@ travel_read_moment(const struct moment_flags *f, struct travel_request *q,
     t4_status status = T4_OK;
 
     if (f->any != NULL)
-        status = when_parse_moment(f->any, now_ms(), &m, error);
+        status = when_parse_moment(f->any, env_wall_ms(env_posix()), &m, error);
     else if (f->time != NULL)
         status = parse_time(f->time, &m, error);
     *out = (t4_moment){m.revision, (int64_t)m.ms, 0};
@@ -140,22 +130,11 @@ travel_use_store(struct travel_link *l, const char *data_dir, bool is_built_in)
     }
 }
 
-static bool
-has_file(const char *dir, const char *name)
-{
-    char *path = env_path(dir, name);
-    struct stat st;
-    bool exists = stat(path, &st) == 0;
-
-    mem_free(path);
-    return exists;
-}
-
 bool
 travel_is_unstarted(const char *data_dir)
 {
-    return has_file(data_dir, "store/" CLUSTER_KEY) && !has_file(data_dir, "identity") &&
-           !has_file(data_dir, "wal");
+    return directory_has(data_dir, "store/" CLUSTER_KEY) &&
+           !directory_has(data_dir, "identity") && !directory_has(data_dir, "wal");
 }
 
 /*
@@ -528,8 +507,7 @@ turn_page(struct pool *pool, struct travel_request *q, const t4_report *r)
     q->before = (t4_moment){.revision = r->before.revision};
     if (q->key.len == 0)
         q->range_end = slice_of("", 1);
-    q->key = slice_of(memcpy(pool_alloc(pool, last.len + 1), last.data, last.len),
-                      last.len + 1);
+    q->key = slice_of(pool_copy(pool, last), last.len + 1);
 }
 
 t4_status

@@ -11,7 +11,6 @@
  */
 #include <fcntl.h>
 #include <poll.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -126,10 +125,8 @@ take_quoted(struct pool *pool, const char **p, struct buffer *out)
     struct buffer text = {0};
     bool good = quoted_append(&text, p);
 
-    buffer_append_u8(&text, 0);
-    out->data = pool_alloc(pool, text.len);
-    memcpy(out->data, text.data, text.len);
-    out->len = text.len;
+    out->data = (uint8_t *)pool_copy(pool, buffer_slice(&text));
+    out->len = text.len + 1;
     buffer_free(&text);
     return good;
 }

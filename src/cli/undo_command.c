@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/parse.h"
 #include "cli/commands.h"
 #include "cli/inspect_rows.h"
@@ -42,7 +43,7 @@ join_ranges(int64_t *range, size_t n)
 {
     size_t kept = 2;
 
-    qsort(range, n / 2, 2 * sizeof *range, changes_compare_revisions);
+    qsort(range, n / 2, 2 * sizeof *range, i64_order);
     for (size_t i = 2; i < n; i += 2) {
         if (range[i] > range[kept - 1]) {
             range[kept++] = range[i];

@@ -10,7 +10,6 @@
 #include "cli/commands.h"
 #include "cli/inspect_rows.h"
 #include "cli/output.h"
-#include "cli/words.h"
 #include "format/wire/failure.h"
 #include "pb/t4pb/usage.pb-c.h"
 #include "server/run.h"

@@ -62,15 +62,6 @@ rate_cell(double rate)
     return c;
 }
 
-static void
-add_optional(struct rows *rows, size_t column, struct t4_slice text)
-{
-    if (text.len > 0)
-        rows_cell_bytes(rows, column, text);
-    else
-        rows_cell_text(rows, column, "-");
-}
-
 /* Fills the first two columns. */
 static void
 add_name(struct rows *rows, const t4_contents *g)
@@ -84,8 +75,8 @@ add_name(struct rows *rows, const t4_contents *g)
         buffer_append_u8(&name, '.');
         buffer_append_slice(&name, g->group);
     }
-    add_optional(rows, 0, buffer_slice(&name));
-    add_optional(rows, 1, g->name_space);
+    rows_cell_optional(rows, 0, buffer_slice(&name));
+    rows_cell_optional(rows, 1, g->name_space);
     buffer_free(&name);
 }
 
@@ -145,9 +136,9 @@ print_busiest(t4_report *r, size_t limit)
         rows_cell_text(&rows, 2, rate_cell((double)g->writes / seconds).text);
         rows_cell_text(&rows, 3,
                        size_cell((double)g->written_bytes / seconds, false).text);
-        add_optional(&rows, 4, g->user);
-        add_optional(&rows, 5, g->manager);
-        add_optional(&rows, 6, g->busiest_key);
+        rows_cell_optional(&rows, 4, g->user);
+        rows_cell_optional(&rows, 5, g->manager);
+        rows_cell_optional(&rows, 6, g->busiest_key);
         rows_next(&rows);
     }
     if (rows.count > 0)

@@ -37,12 +37,6 @@ permission_same_range(const Authpb__Permission *a, const Authpb__Permission *b)
            slice_equal(slice_of_data(&a->range_end), slice_of_data(&b->range_end));
 }
 
-static char *
-keep(struct reader *r, const char *text)
-{
-    return strcpy(pool_alloc(r->pool, strlen(text) + 1), text);
-}
-
 static t4_status
 invalid(struct reader *r, const char *reason)
 {
@@ -88,11 +82,11 @@ read_permission(struct reader *r, json_t *json, Authpb__Permission *p)
         return invalid(r, "a permission needs either a prefix or a key");
     if (end != NULL && strcmp(end, key) <= 0)
         return invalid(r, "range_end must sort after key");
-    p->key = data_of_text(keep(r, prefix != NULL ? prefix : key));
+    p->key = data_of_text(pool_copy(r->pool, slice_str(prefix != NULL ? prefix : key)));
     if (prefix != NULL)
         range_of_prefix(r->pool, &p->key, &p->range_end);
     else if (end != NULL)
-        p->range_end = data_of_text(keep(r, end));
+        p->range_end = data_of_text(pool_copy(r->pool, slice_str(end)));
     return T4_OK;
 }
 
@@ -126,9 +120,8 @@ resolve(struct reader *r, const char *path)
 {
     const char *slash = strrchr(r->path, '/');
     size_t n = slash == NULL || path[0] == '/' ? 0 : (size_t)(slash + 1 - r->path);
-    char *whole = memcpy(pool_alloc(r->pool, n + strlen(path) + 1), r->path, n);
 
-    return strcat(whole, path);
+    return pool_printf(r->pool, "%.*s%s", (int)n, r->path, path);
 }
 
 static t4_status
@@ -154,7 +147,7 @@ read_user(struct reader *r, json_t *json, size_t user)
             return invalid(r, "roles must contain strings");
         if (strcmp(role, "root") != 0 && !name_listed(r->file->roles, role))
             return error_set(r->error, T4_E_INVALID, "the file has no role %s", role);
-        grants->name[grants->n++] = keep(r, role);
+        grants->name[grants->n++] = pool_copy(r->pool, slice_str(role));
     }
     if (strcmp(r->file->users.name[user], "root") == 0 && !name_listed(*grants, "root"))
         return invalid(r, "this user needs the role root");
@@ -173,7 +166,8 @@ read_each(struct reader *r, const char *kind, json_t *object, struct name_list *
     names->name = pool_alloc(r->pool, json_object_size(object) * sizeof(char *));
     for (void *at = json_object_iter(object); at != NULL;
          at = json_object_iter_next(object, at)) {
-        const char *name = names->name[names->n] = keep(r, json_object_iter_key(at));
+        const char *name = names->name[names->n] =
+            pool_copy(r->pool, slice_str(json_object_iter_key(at)));
 
         if (name[0] == '\0')
             return error_set(r->error, T4_E_INVALID, "a %s has an empty name", kind);
@@ -211,7 +205,7 @@ read_quota(struct reader *r, json_t *json, enum quota_subject subject, const cha
     struct users_file *f = r->file;
     struct quota *q = &f->quotas.quota[f->quotas.n++];
 
-    *q = quota_without_limits(subject, slice_str(keep(r, name)));
+    *q = quota_without_limits(subject, slice_str(pool_copy(r->pool, slice_str(name))));
     if (!quota_is_valid(q))
         return invalid(r, "the name must have 1 to 1024 bytes");
     if (subject != QUOTA_PREFIX && strcmp(name, "root") == 0)

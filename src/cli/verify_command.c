@@ -9,7 +9,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <string.h>
 
 #include "base/env/env.h"
 #include "base/hints.h"
@@ -176,7 +175,7 @@ print_summary(const struct printing *p, const char *url, bool deep,
 /* --- the command ------------------------------------------------------------------------------ */
 
 static int
-verify_opened(const struct invocation *v, const struct run_options *o,
+verify_opened(const struct invocation *v, const struct run_options *,
               struct object_store *store)
 {
     const struct verify_flags *f = v->flags;
@@ -196,7 +195,6 @@ verify_opened(const struct invocation *v, const struct run_options *o,
     struct error error = {0};
     t4_status status;
 
-    (void)o;
     progress_begin("verify",
                    "nothing was changed; the next run starts from the beginning", NULL);
     progress_show("reading the store");

@@ -15,7 +15,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdarg.h>
 #include <string.h>
 
 #include "base/env/env.h"
@@ -58,18 +57,12 @@ struct printing {
 };
 
 /* What is found on the way; the rest is printed all the same. */
-static void tell(const struct printing *x, const char *hint, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-
-static void
+[[gnu::format(printf, 3, 4)]] static void
 tell(const struct printing *x, const char *hint, const char *format, ...)
 {
     struct error error = {0};
-    va_list list;
 
-    va_start(list, format);
-    vsnprintf(error.message, sizeof error.message, format, list);
-    va_end(list);
+    format_arguments(error.message, format);
     snprintf(error.hint, sizeof error.hint, "%s", hint);
     complain(x->v, &error, EXIT_FAILED);
 }
@@ -176,7 +169,6 @@ next_saved(struct printing *x, struct env *env, struct env_file *file, const cha
            bool *more, struct error *error)
 {
     uint8_t length[LENGTH_BYTES] = {0};
-    struct byte_reader r;
     uint64_t at = *offset;
     size_t got, n;
     t4_status status =
@@ -197,10 +189,9 @@ next_saved(struct printing *x, struct env *env, struct env_file *file, const cha
     bytes->len = got;
     if (status != T4_OK)
         return status;
-    r = reader_of(buffer_slice(bytes));
     *more = true;
     *offset = at + sizeof length + n;
-    if (!entry_decode_head(&r, e)) {
+    if (!entry_head(buffer_slice(bytes), e)) {
         damaged_file(x, path, at, "the entry cannot be decoded");
         e->index = 0;
     } else if (x->last != 0 && e->index != x->last + 1) {

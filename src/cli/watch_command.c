@@ -93,10 +93,7 @@ print_decoded(struct rows *rows, const Mvccpb__Event *e)
     snprintf(revision, sizeof revision, "%" PRId64, v.revision);
     rows_cell_text(rows, 0, revision);
     rows_cell_text(rows, 1, v.deleted ? "delete" : "put");
-    if (write.tool[0] != '\0')
-        rows_cell_bytes(rows, 2, slice_str(write.tool));
-    else
-        rows_cell_text(rows, 2, "-");
+    rows_cell_optional(rows, 2, slice_str(write.tool));
     rows_cell_object(rows, 3, rows->decoder, v.key, v.deleted ? previous.value : v.value);
     if (!v.deleted)
         append_version(&rows->below, rows->decoder, before, after);

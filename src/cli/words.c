@@ -74,6 +74,14 @@ pool_printf(struct pool *p, const char *format, ...)
 }
 
 char *
+pool_copy(struct pool *p, struct t4_slice bytes)
+{
+    char *copy = pool_alloc(p, bytes.len + 1);
+
+    return bytes.len > 0 ? memcpy(copy, bytes.data, bytes.len) : copy;
+}
+
+char *
 word_hide(struct pool *pool, const char *argument)
 {
     char *copy = pool_printf(pool, "%s", argument);

@@ -84,7 +84,7 @@ examine_backups(struct exam *e, struct fleet *fleet)
     struct node *node = service_node(e->service);
     struct env *env = node_env(node);
     struct backup_times t = fleet_backup_times(fleet);
-    uint64_t now = env->wall_ns(env->state) / MILLISECOND;
+    uint64_t now = env_wall_ms(env);
 
     if (t.last_ms == 0 || t.overdue_ms == 0 || now <= t.overdue_ms ||
         node_is_standby(node))

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/env/ends.h"
 #include "base/hash.h"
 #include "base/units.h"
@@ -123,14 +124,6 @@ report_end(struct exam *e, const struct known_end *end, bool is_foreign, int64_t
     return f;
 }
 
-static int
-earliest_end_first(const void *x, const void *y)
-{
-    const struct known_end *a = x, *b = y;
-
-    return (a->at > b->at) - (a->at < b->at);
-}
-
 static void
 examine_ends(struct exam *e, struct fleet *fleet, int64_t now)
 {
@@ -144,7 +137,7 @@ examine_ends(struct exam *e, struct fleet *fleet, int64_t now)
     list = (struct known_end *)(void *)all.data;
     n = all.len / sizeof *list;
     if (n > 1)
-        qsort(list, n, sizeof *list, earliest_end_first);
+        qsort(list, n, sizeof *list, i64_order);
     for (size_t i = 0; i < n; i++) {
         const struct known_end *end = &list[i];
         bool is_foreign = !is_guest && end->tenant[0] != '\0';

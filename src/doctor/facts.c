@@ -5,7 +5,6 @@
  */
 #include <stdio.h>
 
-#include "base/units.h"
 #include "doctor/doctor_int.h"
 #include "node/cluster.h"
 #include "node/standby.h"
@@ -68,7 +67,7 @@ doctor_time_ms(const struct service *s)
 {
     struct env *env = node_env(service_node(s));
 
-    return (int64_t)(env->wall_ns(env->state) / MILLISECOND);
+    return (int64_t)env_wall_ms(env);
 }
 
 void

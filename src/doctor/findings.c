@@ -68,15 +68,12 @@ finding_add(struct exam *e, enum check_id id, const char *reason, const char *fo
     bool is_guest = e->service != NULL && service_limits(e->service)->is_guest;
     char text[TEXT_BYTES];
     struct renamed_text room;
-    va_list args;
     json_t *f;
 
     if ((is_guest && check->audience >= FOR_HOST) ||
         (e->only_alarms && check->alarm == NULL))
         return NULL;
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
+    format_arguments(text, format);
     f = json_pack("{ss ss ss so s[o]}", "check", check->name, "severity", check->severity,
                   "advice", flag_names_apply(check->advice, &room), "text",
                   doctor_string(slice_str(text)), "servers",
@@ -117,11 +114,8 @@ void
 finding_command(json_t *f, const char *format, ...)
 {
     char text[TEXT_BYTES];
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
+    format_arguments(text, format);
     if (needs_command(f))
         member_set(f, "command", doctor_string(slice_str(text)));
 }

@@ -34,14 +34,6 @@ static const struct {
                        "t4 status"},
 };
 
-static uint64_t
-wall_ms(const struct exam *e)
-{
-    struct env *env = node_env(service_node(e->service));
-
-    return env->wall_ns(env->state) / MILLISECOND;
-}
-
 static bool
 has_come(uint64_t at_ms, uint64_t now_ms)
 {
@@ -81,7 +73,7 @@ examine_history(struct exam *e)
     struct history_delays d = delays_of(node, &e->status);
 
     for (enum history_keeper k = 0; k < KEPT_REASONS; k++)
-        if (has_come(d.from_ms[k], wall_ms(e)))
+        if (has_come(d.from_ms[k], (uint64_t)doctor_time_ms(e->service)))
             advise(finding_add(e, FOUND_HISTORY_OVERDUE, "",
                                "History is kept beyond the retention, because %s.",
                                reasons[k].text),
@@ -130,7 +122,7 @@ count_awake(void *tally, const struct fleet_view *v)
 void
 examine_hosted_history(struct exam *e, struct fleet *fleet)
 {
-    struct tally t = {.now_ms = wall_ms(e)};
+    struct tally t = {.now_ms = (uint64_t)doctor_time_ms(e->service)};
 
     if (e->only_alarms)
         return;

@@ -190,9 +190,8 @@ report_suspect(struct exam *e, struct fleet *fleet, const struct suspect *s)
 }
 
 static void
-count_loss(void *counts, const char *name, const struct store_loss *loss)
+count_loss(void *counts, const char *, const struct store_loss *loss)
 {
-    (void)name;
     ((size_t *)counts)[store_loss_is_unreadable(loss)]++;
 }
 

@@ -10,13 +10,13 @@
  */
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/env/file.h"
 #include "base/env/lazy.h"
 #include "base/hash.h"
 #include "base/hints.h"
 #include "base/memory.h"
 #include "base/units.h"
-#include "fleet/crashes.h"
 #include "fleet/endpoints.h"
 #include "fleet/fleet_int.h"
 #include "fleet/quota.h"
@@ -74,12 +74,6 @@ struct branches {
     struct lazy_thread keeper;          /* runs only while something is due */
     bool is_started, is_stopping, keeper_runs; /* [lock] */
 };
-
-static uint64_t
-now_ms(const struct branches *b)
-{
-    return b->fleet->env->wall_ns(b->fleet->env->state) / MILLISECOND;
-}
 
 static uint64_t
 doubled(uint64_t ms, uint64_t most)
@@ -370,20 +364,13 @@ branches_forget_trouble(struct fleet *f, const char *name)
 
 /* --- the copy on the disk ------------------------------------------------------------ */
 
-static void
-fill(void *text, const struct env_stat *st, struct buffer *out)
-{
-    (void)st;
-    buffer_append_slice(out, buffer_slice(text));
-}
-
 bool
 branches_write_file(struct fleet *f, const char *name, struct buffer *text)
 {
     struct error error = {0};
 
-    if (env_replace_file(f->env, f->options.set->place.data_dir, name, fill, text,
-                         &error) == T4_OK)
+    if (env_replace_file(f->env, f->options.set->place.data_dir, name, env_fill_slice,
+                         &(struct t4_slice){text->data, text->len}, &error) == T4_OK)
         return true;
     LOG_WARN("cannot save the endpoints of the branches on the disk", "reason",
              error.message, NULL);
@@ -470,14 +457,10 @@ family_open(struct branches *b, const char *name, struct family *out, struct err
 static void
 family_close(struct branches *b, struct family *family)
 {
-    struct family **link = &b->families;
-
     if (family->store == NULL)
         return;
     mutex_lock(&b->lock);
-    while (*link != family)
-        link = &(*link)->next;
-    *link = family->next;
+    list_remove(&b->families, family, next);
     mutex_unlock(&b->lock);
     object_close(family->store);
 }
@@ -868,15 +851,16 @@ branches_sync(struct fleet *f, struct error *error)
             LOG_WARN("cannot update the list of branches and their endpoints; retrying",
                      "reason", status != T4_OK ? error->message : doubt.message, NULL);
         b->sync_pause_ms = doubled(b->sync_pause_ms, SYNC_RETRY_MAX_MS);
-        b->sync_ms = now_ms(b) + b->sync_pause_ms;
+        b->sync_ms = env_wall_ms(b->fleet->env) + b->sync_pause_ms;
     }
     /* New entries may expire, so the keeper has to look at them in any case. */
     has_doubts = b->is_dirty || b->sync_pause_ms != 0;
     /* Nobody announces what a copier brings.  One branch's failure must not hide another's removal. */
     if (f->options.node.standby != NULL && (!has_doubts || b->sync_pause_ms != 0)) {
         has_doubts = true;
-        b->sync_ms = now_ms(b) + STANDBY_SYNC_ROUNDS *
-                                     f->options.node.standby->interval_ns / MILLISECOND;
+        b->sync_ms =
+            env_wall_ms(b->fleet->env) +
+            STANDBY_SYNC_ROUNDS * f->options.node.standby->interval_ns / MILLISECOND;
         for (size_t i = 0; i < b->n; i++) {
             uint64_t open_id = 0;
 
@@ -957,7 +941,7 @@ try_to_expire(struct branches *b, const struct known *due, uint64_t now)
         if (k->branch.folder.parent == parent && is_due(k, now) &&
             is_within(k->branch.name, family.database)) {
             k->pause_ms = doubled(k->pause_ms, RETRY_MAX_MS);
-            k->due_ms = now_ms(b) + k->pause_ms;
+            k->due_ms = env_wall_ms(b->fleet->env) + k->pause_ms;
             if (k->due_ms < k->branch.until_ms)
                 k->due_ms = k->branch.until_ms;
             b->is_dirty = k->is_doubted = true;
@@ -984,7 +968,8 @@ keep(void *arg)
     mutex_lock(&b->lock);
     while (!b->is_stopping) {
         const struct known *due = first_due(b);
-        uint64_t now = now_ms(b), wait_ms = SYNC_RETRY_MAX_MS; /* the clock may jump */
+        uint64_t now = env_wall_ms(b->fleet->env),
+                 wait_ms = SYNC_RETRY_MAX_MS; /* the clock may jump */
 
         if (b->is_dirty && (now >= b->sync_ms || b->sync_ms - now > wait_ms)) {
             mutex_unlock(&b->lock);
@@ -1299,8 +1284,7 @@ branches_free(struct branches *b)
     text_set_free(&b->returned);
     bound_names_free(b->fleet->bound_names);
     families_free(b->fleet->families);
-    if (b->store != NULL)
-        object_close(b->store);
+    object_close(b->store);
     condition_destroy(&b->changed);
     mutex_destroy(&b->lock);
     mem_free(b);

@@ -183,15 +183,10 @@ static uint64_t
 read_note(struct fleet *f, uint64_t id, const char *suffix, char name[FLEET_NAME_BYTES])
 {
     char path[PATH_BYTES], text[ID_DIGITS + FLEET_NAME_BYTES + 1] = "";
-    struct env *env = f->env;
-    struct env_file *note;
     size_t got;
 
-    if (env->open(env->state, path_of(f, id, suffix, path), ENV_READONLY, &note, NULL) ==
-        T4_OK) {
-        env->pread(env->state, note, text, sizeof text - 1, 0, &got, NULL);
-        env->close(env->state, note);
-    }
+    env_read_start(f->env, path_of(f, id, suffix, path), text, sizeof text - 1, &got,
+                   NULL);
     memcpy(name, text + ID_DIGITS + 1, FLEET_NAME_BYTES);
     name[text[ID_DIGITS] == ' ' ? strcspn(name, "\n") : 0] = '\0';
     return strtoull(text, NULL, 16);
@@ -411,9 +406,8 @@ cache_close(const struct instance *i)
 }
 
 static void
-fill_trail(void *trail, const struct env_stat *st, struct buffer *out)
+fill_trail(void *trail, const struct env_stat *, struct buffer *out)
 {
-    (void)st;
     trail_encode(out, trail);
 }
 
@@ -451,13 +445,9 @@ t4_status
 cache_spare(struct fleet *f, uint64_t id, struct error *error)
 {
     char directory[PATH_BYTES];
-    char *path = env_path(path_of(f, id, "", directory), SPARE_FILE);
-    struct env_file *file;
-    t4_status status = f->env->open(f->env->state, path, ENV_CREATE, &file, error);
+    t4_status status = env_create_empty_file(f->env, path_of(f, id, "", directory),
+                                             SPARE_FILE, 0, error);
 
-    if (status == T4_OK)
-        f->env->close(f->env->state, file);
-    mem_free(path);
     return status == T4_E_NOTFOUND ? T4_OK : status; /* it has never woken here */
 }
 

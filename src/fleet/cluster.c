@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "node/cluster.h"
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/memory.h"
 #include "fleet/cluster_int.h"
@@ -198,13 +199,10 @@ void
 cluster_remove_link(struct fleet_link *l)
 {
     struct fleet_cluster *c = l->cluster;
-    struct fleet_link **at = &c->slot[l->id % LINK_SLOTS];
     struct peer_ids peers;
 
     mutex_lock(&c->lock);
-    while (*at != l)
-        at = &(*at)->same_slot;
-    *at = l->same_slot;
+    list_remove(&c->slot[l->id % LINK_SLOTS], l, same_slot);
     l->is_listed = false;
     c->n_links--;
     while (l->n_calls > 0)
@@ -439,7 +437,7 @@ cluster_peer_leads(struct fleet *f, uint64_t peer, uint64_t id)
 {
     struct fleet_cluster *c = f->cluster;
     uint64_t now = cluster_now(c), until = now + QUESTION_NS;
-    struct question q = {0}, **at = &c->questions;
+    struct question q = {0};
 
     if (!cluster_hears(c, peer))
         return false;
@@ -451,9 +449,7 @@ cluster_peer_leads(struct fleet *f, uint64_t peer, uint64_t id)
                 q.number, slice_str(""));
     for (; !q.is_confirmed && now < until; now = cluster_now(c))
         condition_wait_for(&c->changed, &c->lock, until - now);
-    while (*at != &q)
-        at = &(*at)->next;
-    *at = q.next;
+    list_remove(&c->questions, &q, next);
     mutex_unlock(&c->lock);
     return q.is_confirmed;
 }
@@ -655,9 +651,8 @@ cluster_tick(struct fleet *f)
 }
 
 static void
-promote(struct fleet_link *l, void *arg)
+promote(struct fleet_link *l, void *)
 {
-    (void)arg;
     node_cluster_promote(l->instance->node);
 }
 
@@ -668,9 +663,8 @@ fleet_promote(struct fleet *f)
 }
 
 static void
-begin_leaving(struct fleet_link *l, void *arg)
+begin_leaving(struct fleet_link *l, void *)
 {
-    (void)arg;
     node_cluster_leave(l->instance->node, 0);
 }
 

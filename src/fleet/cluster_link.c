@@ -219,13 +219,10 @@ static void
 on_view_changed(void *link)
 {
     struct fleet_link *l = link;
-    const struct fleet *f = l->cluster->fleet;
 
     service_leader_changed(l->instance->service);
     link_look(l);
-    for (size_t i = 0; i < f->n_transports; i++)
-        if (f->transports[i].health_changed != NULL)
-            f->transports[i].health_changed(f->transports[i].arg, l->database);
+    instance_tell_health(l->database);
 }
 
 /* --- from the peers ----------------------------------------------------------------- */

@@ -5,8 +5,6 @@
  */
 #include "fleet/cluster_message_int.h"
 
-#include "base/encode.h"
-
 static bool
 read_name(struct byte_reader *r, char out[FLEET_NAME_BYTES])
 {

@@ -83,14 +83,9 @@ crashes_forget(struct fleet *f, const char *database)
 static t4_status
 doom_engine(struct fleet_database *d, struct error *error)
 {
-    struct env *env = d->fleet->env;
-    char *path = env_path(d->instance->directory, NODE_ENGINE_DOOMED);
-    struct env_file *marker;
-    t4_status status = env->open(env->state, path, ENV_CREATE, &marker, error);
+    t4_status status = env_create_empty_file(d->fleet->env, d->instance->directory,
+                                             NODE_ENGINE_DOOMED, 0, error);
 
-    if (status == T4_OK)
-        env->close(env->state, marker);
-    mem_free(path);
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 

@@ -34,16 +34,8 @@ failed_to_read(const struct error *error)
 static bool
 leave_marker(const struct instance *i, const char *name)
 {
-    struct env *env = i->options.env;
-    char *path = env_path(i->directory, name);
-    struct env_file *file;
-    t4_status status =
-        env->open(env->state, path, ENV_CREATE | ENV_EXCLUSIVE, &file, NULL);
-
-    if (status == T4_OK)
-        env->close(env->state, file);
-    mem_free(path);
-    return status == T4_E_EXISTS;
+    return env_create_empty_file(i->options.env, i->directory, name, ENV_EXCLUSIVE,
+                                 nullptr) == T4_E_EXISTS;
 }
 
 bool
@@ -92,13 +84,8 @@ damage_note(struct fleet_database *d, const struct error *error)
 bool
 damage_is_noted(const struct fleet_database *d)
 {
-    struct env *env = d->fleet->env;
-    char *path = env_path(d->instance->directory, BAD_FILE);
-    struct env_stat st;
-    bool is_noted = d->has_bad_file || env->stat(env->state, path, &st, NULL) == T4_OK;
-
-    mem_free(path);
-    return is_noted;
+    return d->has_bad_file ||
+           env_has_file(d->fleet->env, d->instance->directory, BAD_FILE);
 }
 
 void

@@ -11,8 +11,10 @@
 
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/env/lazy.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "data/checkpoint/expiry.h"
 #include "data/scrub/scrub.h"
 #include "fleet/endpoints.h"
@@ -50,12 +52,6 @@ struct expirer {
     bool has_begun_rounds;   /* [lock] */
 };
 
-static uint64_t
-least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 static bool
 is_on_duty(void *expirer)
 {
@@ -66,8 +62,8 @@ is_on_duty(void *expirer)
 static uint64_t
 delay_ns(const struct expirer *x)
 {
-    return least(SCRUB_DELAY_NS,
-                 expiry_step_ns(x->fleet->options.node.checkpoint.retention_ns));
+    return smaller(SCRUB_DELAY_NS,
+                   expiry_step_ns(x->fleet->options.node.checkpoint.retention_ns));
 }
 
 /* --- the appointments --------------------------------------------------------------- */
@@ -76,17 +72,10 @@ delay_ns(const struct expirer *x)
 static size_t
 find(struct expirer *x, const char *name)
 {
-    size_t low = 0, high = x->n, bytes = strlen(name) + 1;
+    size_t low, bytes = strlen(name) + 1;
 
     ASSERT(mutex_is_held(&x->lock));
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-
-        if (strcmp(x->at[middle]->name, name) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
+    low = partition_point(i, x->n, strcmp(x->at[i]->name, name) < 0);
     if (low < x->n && strcmp(x->at[low]->name, name) == 0)
         return low;
     x->at = mem_realloc(x->at, (x->n + 1) * sizeof(struct appointment *));
@@ -102,8 +91,8 @@ book(struct expirer *x, struct appointment *a, uint64_t wait_ns)
 {
     ASSERT(mutex_is_held(&x->lock));
     if (wait_ns < ROUND_NS)
-        a->due_ns = least(a->due_ns, env_now_ns(x->fleet->env) + wait_ns);
-    x->due_ns = least(x->due_ns, a->due_ns);
+        a->due_ns = smaller(a->due_ns, env_now_ns(x->fleet->env) + wait_ns);
+    x->due_ns = smaller(x->due_ns, a->due_ns);
 }
 
 static void
@@ -246,7 +235,7 @@ pay_visit(struct expirer *x, const struct stop *stop)
         a->delays.from_ms[KEPT_BY_SLEEP] = 1;
     if (v.result.needs_leader || (status != T4_OK && status != T4_E_NOTFOUND)) {
         a->with_branches |= stop->with_branches && status != T4_OK && status != T4_E_BUSY;
-        book(x, a, v.step_ns << least(a->n_tries++, 20));
+        book(x, a, v.step_ns << smaller(a->n_tries++, 20));
     } else {
         a->n_tries = 0;
         book(x, a, v.result.wait_ns);
@@ -281,7 +270,7 @@ take_due(struct expirer *x, uint64_t now)
                 a->due_ns = UINT64_MAX;
                 a->with_branches = false;
             }
-            x->due_ns = least(x->due_ns, a->due_ns);
+            x->due_ns = smaller(x->due_ns, a->due_ns);
         }
     }
     due_ns = x->due_ns;
@@ -298,7 +287,7 @@ begin_round(struct expirer *x, uint64_t now)
     mutex_lock(&x->lock);
     x->has_begun_rounds = true;
     mutex_unlock(&x->lock);
-    x->round_ns = now + (interval_ns > 0 ? least(interval_ns, ROUND_NS) : ROUND_NS);
+    x->round_ns = now + (interval_ns > 0 ? smaller(interval_ns, ROUND_NS) : ROUND_NS);
     if (f->catalog != NULL)
         endpoints_list(f, add_tenant, x);
     else
@@ -319,10 +308,10 @@ turn(void *expirer)
     }
     if (x->route.len == 0 && now >= x->round_ns)
         begin_round(x, now);
-    due_ns = least(take_due(x, now), x->round_ns);
+    due_ns = smaller(take_due(x, now), x->round_ns);
     if (x->route.len == 0) {
         buffer_free(&x->route);
-        return least(due_ns - now, delay_ns(x));
+        return smaller(due_ns - now, delay_ns(x));
     }
     x->route.len -= sizeof next;
     memcpy(&next, x->route.data + x->route.len, sizeof next);

@@ -12,7 +12,6 @@
 #include "base/env/thread.h"
 #include "base/hash_table.h"
 #include "base/log.h"
-#include "base/usage/guests.h"
 #include "fleet/branches_int.h"
 #include "fleet/expiry.h"
 #include "fleet/reseed.h"

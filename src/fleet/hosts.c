@@ -10,18 +10,13 @@
 #include <stdio.h>
 
 #include "base/env/lookup.h"
-
-static uint8_t
-lower(uint8_t c)
-{
-    return c >= 'A' && c <= 'Z' ? c | 32 : c;
-}
+#include "base/parse.h"
 
 static bool
 is_same_host(struct t4_slice a, struct t4_slice b)
 {
     for (size_t i = 0; i < a.len && i < b.len; i++)
-        if (lower(a.data[i]) != lower(b.data[i]))
+        if (ascii_lower(a.data[i]) != ascii_lower(b.data[i]))
             return false;
     return a.len == b.len;
 }
@@ -189,7 +184,9 @@ host_to_name(const struct settings *set, struct t4_slice host, char name[LABEL_B
     for (size_t i = 0; i < label && label < LABEL_BYTES; i++) {
         bool is_slash = host.data[i] == '-' && host.data[i + 1] == '-';
 
-        name[n++] = is_slash ? '/' : host.data[i] == 0 ? '.' : (char)lower(host.data[i]);
+        name[n++] = is_slash            ? '/'
+                    : host.data[i] == 0 ? '.'
+                                        : (char)ascii_lower(host.data[i]);
         i += is_slash;
     }
     if (n == 0)

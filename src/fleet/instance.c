@@ -449,8 +449,7 @@ instance_free(struct instance *i)
     link_free(i->link);
     formats_free(i->formats);
     object_close(i->claim_store);
-    if (i->store != NULL)
-        object_close(i->store);
+    object_close(i->store);
     object_close(i->tenant_store);
     if (i->is_stored)
         cache_close(i);

@@ -42,13 +42,6 @@ path_of(const struct fleet *f, const char *name)
     return path;
 }
 
-static void
-fill(void *name, const struct env_stat *st, struct buffer *text)
-{
-    (void)st;
-    buffer_append_slice(text, *(const struct t4_slice *)name);
-}
-
 t4_status
 mark_set(struct fleet *f, const char *name, bool *is_new, struct error *error)
 {
@@ -64,7 +57,7 @@ mark_set(struct fleet *f, const char *name, bool *is_new, struct error *error)
             status =
                 f->env->sync_dir(f->env->state, f->options.set->place.data_dir, error);
         if (status == T4_OK)
-            status = env_replace_file(f->env, folder, file, fill, &text, error);
+            status = env_replace_file(f->env, folder, file, env_fill_slice, &text, error);
     } else { /* its writer may have been killed before this sync */
         status = f->env->sync_dir(f->env->state, folder, error);
     }
@@ -106,17 +99,11 @@ static void
 read_mark(void *arg, const char *file)
 {
     const struct listing *l = arg;
-    struct env *env = l->fleet->env;
     char name[FLEET_NAME_BYTES] = "", expected[FILE_NAME_BYTES];
     char *path = env_path(l->folder, file);
-    struct error error = {0};
-    struct env_file *opened;
     size_t n = 0;
 
-    if (env->open(env->state, path, ENV_READONLY, &opened, &error) == T4_OK) {
-        env->pread(env->state, opened, name, sizeof name - 1, 0, &n, &error);
-        env->close(env->state, opened);
-    }
+    env_read_start(l->fleet->env, path, name, sizeof name - 1, &n, nullptr);
     file_name(name, expected);
     if (strcmp(file, expected) == 0)
         l->fn(l->arg, name);

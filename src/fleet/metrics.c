@@ -210,9 +210,8 @@ count_state(void *arg, const struct fleet_view *view)
 }
 
 static void
-count_name(void *arg, const char *name)
+count_name(void *arg, const char *)
 {
-    (void)name;
     ++*(uint32_t *)arg;
 }
 

@@ -14,6 +14,7 @@
 #include "base/env/lazy.h"
 #include "base/hints.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "data/branch/branch.h"
 #include "data/scrub/overdue.h"
 #include "fleet/endpoints.h"
@@ -84,19 +85,13 @@ struct sleepers {
     struct scrub_delays delays; /* [lock] */
 };
 
-static uint64_t
-least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* A short --scrub-interval shortens all other periods too. */
 static uint64_t
 period(const struct sleepers *s, uint64_t ns)
 {
     uint64_t interval = s->fleet->options.node.scrub.interval_ns;
 
-    return interval > 0 ? least(interval, ns) : ns;
+    return interval > 0 ? smaller(interval, ns) : ns;
 }
 
 const char *
@@ -582,7 +577,7 @@ proceed(struct sleepers *s, struct visit *v)
     if (env_now_ns(s->fleet->env) < v->due_ns)
         return v->due_ns;
     ns = scrub_step(v->scrub, &view);
-    v->due_ns = env_now_ns(s->fleet->env) + least(ns, HOUR);
+    v->due_ns = env_now_ns(s->fleet->env) + smaller(ns, HOUR);
     v->failures = view.status != T4_OK ? v->failures + 1 : 0;
     metric_add(node_metrics(s->own), METRIC_SCRUB_BYTES, (int64_t)view.bytes);
     metric_add(node_metrics(s->own), METRIC_SCRUB_FAILURES, view.status != T4_OK);
@@ -609,7 +604,7 @@ begin_suspect(struct sleepers *s, uint64_t now)
         if (s->suspect[i].due_ns < at)
             at = (k = &s->suspect[i])->due_ns;
     if (k != NULL && at <= now) {
-        k->pause_ns = least(2 * k->pause_ns, period(s, 10 * MINUTE));
+        k->pause_ns = smaller(2 * k->pause_ns, period(s, 10 * MINUTE));
         k->due_ns = now + k->pause_ns;
         memcpy(s->of_suspect.name, k->name, sizeof k->name);
     }
@@ -660,7 +655,7 @@ end_round(struct sleepers *s, uint64_t now)
     s->retry_ns =
         n > 0 ? now + period(s, RETRY_NS + (now - s->failing_ns) / 8) : UINT64_MAX;
     if (n == 0)
-        s->duty.now.round_ms = env->wall_ns(env->state) / MILLISECOND;
+        s->duty.now.round_ms = env_wall_ms(env);
     else if (now - s->failing_ns < grace_ns)
         n = 0;
     else
@@ -684,8 +679,8 @@ begin_next(struct sleepers *s, uint64_t now)
         return UINT64_MAX;
     if (s->queue.len == 0 && s->is_in_round)
         end_round(s, now);
-    if (s->queue.len == 0 && now < least(s->round_ns, s->retry_ns))
-        return least(s->round_ns, s->retry_ns);
+    if (s->queue.len == 0 && now < smaller(s->round_ns, s->retry_ns))
+        return smaller(s->round_ns, s->retry_ns);
     if (!may_visit(s, now))
         return now + period(s, SCRUB_DELAY_NS);
     s->is_in_round = true;
@@ -719,8 +714,8 @@ begin_next(struct sleepers *s, uint64_t now)
 static uint64_t
 duty_period(const struct sleepers *s)
 {
-    return least(DUTY_NS,
-                 scrub_patience_ns(s->fleet->options.node.scrub.interval_ns) / 64);
+    return smaller(DUTY_NS,
+                   scrub_patience_ns(s->fleet->options.node.scrub.interval_ns) / 64);
 }
 
 /* Returns when to call it again. */
@@ -765,7 +760,7 @@ sweep_directory(struct sleepers *s, struct cached *c, uint64_t now)
 {
     struct env *env = s->fleet->env;
     struct manifest_object *m = mem_alloc(sizeof *m);
-    uint64_t oldest_ms = UINT64_MAX, now_ms = env->wall_ns(env->state) / MILLISECOND;
+    uint64_t oldest_ms = UINT64_MAX, now_ms = env_wall_ms(env);
     uint64_t pause_ms = period(s, ROUND_NS) / MILLISECOND;
     struct buffer text = {0};
     struct visit v = {0};
@@ -784,7 +779,7 @@ sweep_directory(struct sleepers *s, struct cached *c, uint64_t now)
     } else if (oldest_ms != UINT64_MAX) {
         uint64_t end_ms = oldest_ms + v.retention_ns / MILLISECOND;
 
-        pause_ms = least(pause_ms, end_ms - least(end_ms, now_ms));
+        pause_ms = smaller(pause_ms, end_ms - smaller(end_ms, now_ms));
     } else if (object_is_passing(status)) {
         pause_ms = 0;
     }
@@ -864,10 +859,10 @@ turn(void *sleepers)
     uint64_t now = env_now_ns(s->fleet->env), at;
 
     at = s->of_round.scrub != NULL ? proceed(s, &s->of_round) : begin_next(s, now);
-    at = least(at, s->of_suspect.scrub != NULL ? proceed(s, &s->of_suspect)
-                                               : begin_suspect(s, now));
-    at = least(at, note_duty(s, now));
-    at = least(at, sweep(s, now));
+    at = smaller(at, s->of_suspect.scrub != NULL ? proceed(s, &s->of_suspect)
+                                                 : begin_suspect(s, now));
+    at = smaller(at, note_duty(s, now));
+    at = smaller(at, sweep(s, now));
     now = env_now_ns(s->fleet->env);
     return at == UINT64_MAX ? UNTIL_WOKEN : at > now ? at - now : 0;
 }
@@ -911,7 +906,7 @@ sleepers_start(struct sleepers *s)
     has_suspects = s->n > 0;
     mutex_unlock(&s->lock);
     timer_set(&s->delay,
-              has_suspects ? MILLISECOND : least(duty_period(s), FIRST_SWEEP_NS));
+              has_suspects ? MILLISECOND : smaller(duty_period(s), FIRST_SWEEP_NS));
 }
 
 void

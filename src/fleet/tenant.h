@@ -76,7 +76,6 @@ t4_status fleet_store_branches(struct fleet *f, const char *database,
 /* Wakes it without a request. */
 void fleet_wake(struct fleet *f, const char *name);
 /* True if this fleet has the logs that a database's unreleased lock relies on.  It blocks. */
-struct lock_object;
 bool fleet_has_log(struct fleet *f, uint64_t id, const struct lock_object *lock);
 /* False if another server of the cluster is silent, or a hold has stopped waiting for one. */
 bool fleet_hears_all(struct fleet *f);

@@ -29,6 +29,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/crc32c.h"
 #include "base/memory.h"
 #include "format/codec/codec.h"
@@ -55,10 +56,7 @@ append_place(struct buffer *out, const struct chain_floor *place)
 static void
 add_line(struct archive *a, const struct archive_slot *s)
 {
-    if (a->n == a->capacity) {
-        a->capacity = a->capacity * 2 + 64;
-        a->slot = mem_realloc(a->slot, a->capacity * sizeof *a->slot);
-    }
+    array_make_room(a->slot, a->n, a->capacity);
     a->slot[a->n++] = *s;
 }
 

@@ -5,6 +5,7 @@
  */
 #include "format/branch_limits.h"
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "format/text.h"
 
@@ -53,15 +54,7 @@ branch_sizes_decode(struct t4_slice text, struct buffer *sizes)
 static bool
 locate(const struct text_set *s, const char *name, size_t *at)
 {
-    *at = 0;
-    for (size_t end = s->n; *at < end;) {
-        size_t middle = (*at + end) / 2;
-
-        if (strcmp(s->name[middle], name) < 0)
-            *at = middle + 1;
-        else
-            end = middle;
-    }
+    *at = partition_point(i, s->n, strcmp(s->name[i], name) < 0);
     return *at < s->n && strcmp(s->name[*at], name) == 0;
 }
 

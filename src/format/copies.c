@@ -10,16 +10,11 @@
 #include "format/copies.h"
 
 #include "base/assert.h"
+#include "base/units.h"
 #include "format/epoch.h"
 #include "format/jump.h"
 
 #define VOTERS_SKIPPED_TERMS 1024u /* at least, in the formats without eras */
-
-static uint64_t
-least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 static uint64_t
 highest_term(const struct copy_summary *s)
@@ -54,7 +49,7 @@ samples_differ(const struct copy_summary *a, const struct copy_summary *b)
 static bool
 samples_match(const struct copy_summary *a, const struct copy_summary *b)
 {
-    return a->sample.index == least(a->last_index, b->last_index) &&
+    return a->sample.index == smaller(a->last_index, b->last_index) &&
            a->sample.index == b->sample.index &&
            a->sample.revision == b->sample.revision && a->sample.time_ms != 0 &&
            a->sample.time_ms == b->sample.time_ms;
@@ -83,8 +78,8 @@ has_whole_log(const struct copy_summary *a, const struct copy_summary *b)
 static struct copy_comparison
 compare_in_one_history(const struct copy_summary *a, const struct copy_summary *b)
 {
-    uint64_t shorter = least(a->last_index, b->last_index),
-             committed = least(a->committed, b->committed);
+    uint64_t shorter = smaller(a->last_index, b->last_index),
+             committed = smaller(a->committed, b->committed);
     bool a_covers = covers(a, b), b_covers = covers(b, a);
 
     if (lacks_committed(a, b) || lacks_committed(b, a) ||
@@ -198,7 +193,7 @@ compare_from(const struct copy_summary *a, const struct era *a_next,
                  : a_has_more             ? COPY_AHEAD
                                           : COPY_BEHIND;
     if (c.relation == COPY_FORKED) {
-        c.fork = least(a_part.last_index, b_part.last_index);
+        c.fork = smaller(a_part.last_index, b_part.last_index);
         c.succession = succession_of(a, a_next, b, b_next);
     }
     return c;
@@ -233,7 +228,7 @@ samples_show_jump(const struct copy_summary *a, const struct copy_summary *b)
 static bool
 terms_show_jump(const struct copy_summary *a, const struct copy_summary *b)
 {
-    uint64_t low = least(highest_term(a), highest_term(b)),
+    uint64_t low = smaller(highest_term(a), highest_term(b)),
              high = low == highest_term(a) ? highest_term(b) : highest_term(a);
 
     return high != UINT64_MAX && high - low >= VOTERS_SKIPPED_TERMS;
@@ -280,7 +275,7 @@ static struct copy_comparison
 infer(const struct copy_summary *a, const struct copy_summary *b)
 {
     struct copy_comparison c = {.relation = COPY_UNKNOWN};
-    uint64_t shorter = least(a->last_index, b->last_index);
+    uint64_t shorter = smaller(a->last_index, b->last_index);
     bool has_seed = (a->is_seed && b->last_index >= a->last_index) ||
                     (b->is_seed && a->last_index >= b->last_index);
     bool has_one_leader = a->last_term != 0 && a->last_term == b->last_term &&
@@ -291,7 +286,7 @@ infer(const struct copy_summary *a, const struct copy_summary *b)
                                         : a->last_index < b->last_index ? COPY_BEHIND
                                                                         : COPY_AHEAD,
                                         .common = shorter};
-    if (samples_differ(a, b) && a->sample.index <= least(a->committed, b->committed))
+    if (samples_differ(a, b) && a->sample.index <= smaller(a->committed, b->committed))
         c = (struct copy_comparison){COPY_FORKED, .fork = a->sample.index - 1};
     else if (lacks_committed(a, b) || lacks_committed(b, a))
         c = (struct copy_comparison){COPY_FORKED, .fork = shorter};

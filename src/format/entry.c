@@ -62,12 +62,10 @@ entry_add(struct buffer *out, const struct mutation *m)
 {
     buffer_append_u8(out, m->space);
     buffer_append_u8(out, m->flags);
-    buffer_append_varint(out, m->key.len);
-    buffer_append_slice(out, m->key);
+    buffer_append_counted(out, m->key);
     if (m->flags & MUTATION_TOMBSTONE)
         return;
-    buffer_append_varint(out, m->value.len);
-    buffer_append_slice(out, m->value);
+    buffer_append_counted(out, m->value);
     if (m->space == SPACE_KEYS) {
         buffer_append_varint(out, (uint64_t)m->create_revision);
         buffer_append_varint(out, (uint64_t)m->version);

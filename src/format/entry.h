@@ -114,6 +114,16 @@ void entry_add(struct buffer *out, const struct mutation *m);
  * damage, too.
  */
 bool entry_decode_head(struct byte_reader *r, struct entry *e);
+
+/* The same for a caller that needs only the head. */
+static inline bool
+entry_head(struct t4_slice bytes, struct entry *e)
+{
+    struct byte_reader r = reader_of(bytes);
+
+    return entry_decode_head(&r, e);
+}
+
 bool entry_next(struct byte_reader *r, struct mutation *m);
 bool entry_end(const struct byte_reader *r);
 

@@ -9,7 +9,6 @@
 #ifndef FORMAT_EPOCH_H
 #define FORMAT_EPOCH_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define EPOCH_BITS 32

@@ -184,12 +184,11 @@ eras_entry_format(const struct entry *e, struct byte_reader mutations)
 }
 
 t4_status
-eras_note_entry(void *eras, uint64_t index, struct t4_slice entry, struct error *error)
+eras_note_entry(void *eras, uint64_t, struct t4_slice entry, struct error *)
 {
     struct byte_reader r = reader_of(entry);
     struct entry e;
 
-    (void)index, (void)error;
     if (entry_decode_head(&r, &e))
         eras_of_entry(&r, eras);
     return T4_OK;

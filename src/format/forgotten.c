@@ -40,22 +40,17 @@ forgotten_key_parse(struct t4_slice key, uint64_t *member_id)
     return slice_equal(key, slice_str(again));
 }
 
+static const struct text_record record = TEXT_RECORD("t4-forgotten", FORMAT, lines);
+
 void
 forgotten_encode(struct buffer *out, const struct forgotten_report *r)
 {
-    text_begin(out, "t4-forgotten", FORMAT);
-    TEXT_LINES(out, lines, r);
-    text_end(out);
+    text_encode(out, &record, r);
 }
 
 t4_status
 forgotten_decode(struct t4_slice text, struct forgotten_report *r)
 {
-    struct text_reader reader;
-    unsigned format;
-
     memset(r, 0, sizeof *r);
-    text_open(&reader, text, "t4-forgotten", &format);
-    TEXT_READ_LINES(&reader, lines, r);
-    return text_verdict(&reader, format, FORMAT);
+    return text_decode(text, &record, r);
 }

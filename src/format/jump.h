@@ -9,7 +9,6 @@
 #ifndef FORMAT_JUMP_H
 #define FORMAT_JUMP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* No database begins above this, which leaves room for all its later jumps. */

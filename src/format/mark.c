@@ -22,10 +22,8 @@ mark_record_encode(struct buffer *out, const struct mark *m)
     buffer_append_u8(out, MARK_FORMAT);
     buffer_append_varint(out, (uint64_t)m->revision);
     buffer_append_varint(out, m->time_ms);
-    buffer_append_varint(out, m->user.len);
-    buffer_append_slice(out, m->user);
-    buffer_append_varint(out, m->text.len);
-    buffer_append_slice(out, m->text);
+    buffer_append_counted(out, m->user);
+    buffer_append_counted(out, m->text);
 }
 
 bool

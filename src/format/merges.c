@@ -118,10 +118,8 @@ merge_record_encode(struct buffer *out, struct merge_record *r)
         buffer_append_varint(out, (uint64_t)s->since);
         if (stored_how(s) >= MERGED_UNDONE)
             buffer_append_varint(out, (uint64_t)s->began);
-        buffer_append_varint(out, s->lo.len);
-        buffer_append_slice(out, s->lo);
-        buffer_append_varint(out, s->hi.len);
-        buffer_append_slice(out, s->hi);
+        buffer_append_counted(out, s->lo);
+        buffer_append_counted(out, s->hi);
     }
 }
 

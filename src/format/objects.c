@@ -39,29 +39,6 @@ static const char *const rule_name[] = {"", "object", "local"};
 static const char *const move_name[] = {"",         "begun",   "done",    "promoting",
                                         "promoted", "removed", "standby", "fenced"};
 
-/* Encodes and decodes records that consist of one table only. */
-static void
-encode(struct buffer *out, const char *kind, const struct text_line *lines, size_t n,
-       const void *object)
-{
-    text_begin(out, kind, FORMAT);
-    text_lines(out, lines, n, object);
-    text_end(out);
-}
-
-static t4_status
-decode(struct t4_slice text, const char *kind, const struct text_line *lines, size_t n,
-       void *object, size_t size)
-{
-    struct text_reader r;
-    unsigned format;
-
-    memset(object, 0, size);
-    text_open(&r, text, kind, &format);
-    text_read_lines(&r, lines, n, object);
-    return text_verdict(&r, format, FORMAT);
-}
-
 #define COUNT(table) (sizeof(table) / sizeof(table)[0])
 #define LINE(form, name, type, member) TEXT_LINE(name, TEXT_##form, struct type, member)
 
@@ -71,18 +48,22 @@ static const struct text_line cluster_lines[] = {
     LINE(NUMBER, "window", cluster_object, window_max),
 };
 
+static const struct text_record cluster_text =
+    TEXT_RECORD("t4-cluster", FORMAT, cluster_lines);
+
 void
 cluster_encode(struct buffer *out, const struct cluster_object *c)
 {
-    encode(out, "t4-cluster", cluster_lines, COUNT(cluster_lines), c);
+    text_encode(out, &cluster_text, c);
 }
 
 t4_status
 cluster_decode(struct t4_slice text, struct cluster_object *c)
 {
-    t4_status status =
-        decode(text, "t4-cluster", cluster_lines, COUNT(cluster_lines), c, sizeof *c);
+    t4_status status;
 
+    memset(c, 0, sizeof *c);
+    status = text_decode(text, &cluster_text, c);
     return status == T4_OK && (c->window_max < 1 || c->window_max > 64) ? T4_E_CORRUPT
                                                                         : status;
 }
@@ -343,16 +324,20 @@ static const struct text_line restoring_lines[] = {
     LINE(SENTENCE, "source", restoring_object, source),
 };
 
+static const struct text_record moving_text =
+    TEXT_RECORD("t4-moving", FORMAT, moving_lines);
+
 void
 moving_encode(struct buffer *out, const struct moving_object *m)
 {
-    encode(out, "t4-moving", moving_lines, COUNT(moving_lines), m);
+    text_encode(out, &moving_text, m);
 }
 
 t4_status
 moving_decode(struct t4_slice text, struct moving_object *m)
 {
-    return decode(text, "t4-moving", moving_lines, COUNT(moving_lines), m, sizeof *m);
+    memset(m, 0, sizeof *m);
+    return text_decode(text, &moving_text, m);
 }
 
 void

@@ -14,7 +14,6 @@
 #define FORMAT_OBJECTS_H
 
 #include "base/buffer.h"
-#include "format/data_format.h"
 #include "format/era.h"
 
 #define PUT_ID_BYTES 16

@@ -12,18 +12,12 @@
 
 #define TAGS 3u
 
-static struct t4_slice
-truncated(struct t4_slice s)
-{
-    return slice_of(s.data, s.len < ORIGIN_FIELD_MAX ? s.len : ORIGIN_FIELD_MAX);
-}
-
 void
 origin_encode(struct buffer *out, const struct origin *o)
 {
     const struct t4_slice field[TAGS] = {
-        truncated(o->user.len > 0 ? o->user : o->certified), truncated(o->request_id),
-        truncated(o->name)};
+        slice_cut(o->user.len > 0 ? o->user : o->certified, ORIGIN_FIELD_MAX),
+        slice_cut(o->request_id, ORIGIN_FIELD_MAX), slice_cut(o->name, ORIGIN_FIELD_MAX)};
     size_t bytes = 0;
 
     for (unsigned i = 0; i < TAGS; i++)

@@ -86,15 +86,6 @@ segment_encode(struct buffer *out, const struct segment *s)
     segment_encode_end(out, start);
 }
 
-static bool
-all_zero(const uint8_t *p, size_t n)
-{
-    for (size_t i = 0; i < n; i++)
-        if (p[i] != 0)
-            return false;
-    return true;
-}
-
 t4_status
 segment_decode(struct t4_slice object, struct segment *s)
 {
@@ -133,7 +124,7 @@ segment_decode(struct t4_slice object, struct segment *s)
     if (s->fence)
         return format == FORMAT_SMALL && rule == 0 && codec == 0 &&
                        object.len == HEAD_BYTES + CRC_BYTES &&
-                       all_zero(r.next, HEAD_BYTES - 72)
+                       bytes_are_zero(r.next, HEAD_BYTES - 72)
                    ? T4_OK
                    : T4_E_CORRUPT;
     s->first_index = reader_u64(&r);
@@ -169,8 +160,7 @@ segment_proves_gap(const struct segment *s, uint64_t distance, uint64_t term,
 void
 segment_entry_append(struct buffer *raw, struct t4_slice entry)
 {
-    buffer_append_varint(raw, entry.len);
-    buffer_append_slice(raw, entry);
+    buffer_append_counted(raw, entry);
 }
 
 bool

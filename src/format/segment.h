@@ -11,7 +11,6 @@
 #ifndef FORMAT_SEGMENT_H
 #define FORMAT_SEGMENT_H
 
-#include "base/bounds.h"
 #include "format/objects.h"
 
 struct segment {

@@ -38,22 +38,17 @@ standby_holder_format(uint64_t holder)
     return holder >> 40 == HOLDER_MARK ? (uint8_t)(holder >> 32) : 0;
 }
 
+static const struct text_record record = TEXT_RECORD("t4-copier", FORMAT, lines);
+
 void
 standby_report_encode(struct buffer *out, const struct standby_report *r)
 {
-    text_begin(out, "t4-copier", FORMAT);
-    TEXT_LINES(out, lines, r);
-    text_end(out);
+    text_encode(out, &record, r);
 }
 
 t4_status
 standby_report_decode(struct t4_slice text, struct standby_report *r)
 {
-    struct text_reader reader;
-    unsigned format;
-
     memset(r, 0, sizeof *r);
-    text_open(&reader, text, "t4-copier", &format);
-    TEXT_READ_LINES(&reader, lines, r);
-    return text_verdict(&reader, format, FORMAT);
+    return text_decode(text, &record, r);
 }

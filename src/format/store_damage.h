@@ -23,9 +23,7 @@ struct store_damage {
     bool is_missing; /* else it has wrong bytes */
     bool is_needed;  /* by a server with an empty disk; else only history is lost */
     uint64_t slot;   /* of a segment; the first of an archive */
-    struct checkpoint_name checkpoint; /* the last three kinds: it reaches the object */
-    struct checkpoint_run run;         /* the last two */
-    size_t file;                       /* the last one: its number in that run */
+    struct checkpoint_run run; /* of the last two kinds */
 };
 
 #endif

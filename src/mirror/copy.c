@@ -5,8 +5,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/log.h"
 #include "base/memory.h"
@@ -104,7 +102,6 @@ adopt_keys(struct mirror *m, struct snapshot_file *f, struct error *error)
                                            .mirror = &record};
     t4_status status =
         snapshot_state_open(f, node_temporary_dir(m->node), &request.foreign, error);
-    char revision[24];
 
     if (status == T4_OK && request.foreign->revision > m->applied)
         status = node_restore(m->node, &request, &(struct node_restored){0}, error);
@@ -112,9 +109,8 @@ adopt_keys(struct mirror *m, struct snapshot_file *f, struct error *error)
         status = mirror_set_phase(m, MIRROR_FOLLOWING, error);
     snapshot_state_close(request.foreign);
     mirror_note_applied(m);
-    snprintf(revision, sizeof revision, "%" PRId64, m->applied);
     if (status == T4_OK)
-        LOG_INFO("copied a snapshot of etcd", "revision", revision, NULL);
+        LOG_INFO("copied a snapshot of etcd", "revision", log_i64(m->applied).text, NULL);
     return status;
 }
 

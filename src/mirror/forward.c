@@ -165,18 +165,6 @@ end_call(struct forwarder *f, struct client_call *call, struct response *out)
         mirror_session_failed(f->mirror, &f->line, &out->error);
 }
 
-static uint64_t
-number_in(const struct response *r, uint32_t field)
-{
-    struct byte_reader in = reader_of(r->body);
-    struct wire_field f;
-
-    while (wire_next_field(&in, &f))
-        if (f.number == field)
-            return f.v;
-    return 0;
-}
-
 static void *
 receiver_main(void *arg)
 {
@@ -252,9 +240,9 @@ end_probe(struct forwarder *f)
     }
     p->completed = p->started;
     p->revision = range.header.revision;
-    p->users_version =
-        exact_users_version(number_in(&users, PB_AUTH_STATUS_RESPONSE_AUTH_REVISION),
-                            number_in(&users, PB_AUTH_STATUS_RESPONSE_ENABLED) != 0);
+    p->users_version = exact_users_version(
+        wire_find_field(users.body, PB_AUTH_STATUS_RESPONSE_AUTH_REVISION).v,
+        wire_find_field(users.body, PB_AUTH_STATUS_RESPONSE_ENABLED).v != 0);
     if (p->users_version > f->mirror->users_version)
         mirror_wake_all(f->mirror); /* the upkeep thread copies them */
 }
@@ -409,8 +397,8 @@ receive(struct forwarder *f, struct ticket *t)
     chain_append(&r->node.response, response.body.data, response.body.len);
     if (r->op == SERVICE_LEASE_GRANT) {
         t->lease = (struct mirror_lease){
-            (int64_t)number_in(&response, PB_LEASE_GRANT_RESPONSE_ID),
-            (int64_t)number_in(&response, PB_LEASE_GRANT_RESPONSE_TTL)};
+            (int64_t)wire_find_field(response.body, PB_LEASE_GRANT_RESPONSE_ID).v,
+            (int64_t)wire_find_field(response.body, PB_LEASE_GRANT_RESPONSE_TTL).v};
         t->change = (struct mirror_change){.leases = &t->lease, .n_leases = 1};
     } else if (r->op == SERVICE_LEASE_REVOKE) {
         t->lease = (struct mirror_lease){r->node.lease.id, 0};

@@ -11,11 +11,12 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/env/ends.h"
 #include "base/log.h"
 #include "format/jump.h"
+#include "format/wire/decode.h"
+#include "format/wire/fields.h"
 #include "mirror/mirror_int.h"
 #include "node/restore.h"
 
@@ -95,9 +96,8 @@ compare_counts(struct mirror *m, struct service *service, struct error *error)
                                 .range = {slice_of("", 1), slice_of("", 1),
                                           .revision = m->applied, .serializable = true,
                                           .count_only = true}};
-    Etcdserverpb__RangeResponse *ours;
     struct buffer bytes = {0};
-    int64_t theirs = 0;
+    int64_t ours, theirs = 0;
     t4_status status =
         remote_key_count(m->upkeep_line.client, r.range.revision, &theirs, error);
 
@@ -106,15 +106,15 @@ compare_counts(struct mirror *m, struct service *service, struct error *error)
     service_submit_and_wait(service, &r);
     if (r.node.error != ETCD_OK)
         return error_set(error, T4_E_UNAVAILABLE, "%s", etcd_error_text(r.node.error));
-    chain_copy(&r.node.response, buffer_reserve(&bytes, r.node.response.length));
-    ours = etcdserverpb__range_response__unpack(NULL, r.node.response.length, bytes.data);
-    if (ours->count != theirs)
+    ours = (int64_t)wire_find_field(chain_flatten(&r.node.response, &bytes),
+                                    PB_RANGE_RESPONSE_COUNT)
+               .v;
+    if (ours != theirs)
         status = error_set(error, T4_E_CORRUPT,
                            "at revision %" PRId64 " etcd has %" PRId64
                            " keys, but the mirror has %" PRId64
                            "; mirror it again into an empty database",
-                           r.range.revision, theirs, ours->count);
-    remote_free(ours);
+                           r.range.revision, theirs, ours);
     buffer_free(&bytes);
     chain_free(&r.node.response);
     return status;
@@ -141,12 +141,9 @@ prepare(struct mirror *m, const struct service_request *r, struct error *error)
 static void
 announce(struct mirror *m, const char *text)
 {
-    char revision[24];
-
     m->etcd_revision = 0; /* nothing lags any more */
     mirror_note_applied(m);
-    snprintf(revision, sizeof revision, "%" PRId64, m->applied);
-    LOG_WARN(text, "last_revision_from_etcd", revision, NULL);
+    LOG_WARN(text, "last_revision_from_etcd", log_i64(m->applied).text, NULL);
     m->hook.is_promoted = true;
     metric_set(node_metrics(m->node), METRIC_MIRROR_CONNECTED, 0);
     mirror_wake_all(m);

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/env/text.h"
 #include "base/hash.h"
 #include "base/memory.h"
@@ -182,18 +183,10 @@ remote_compacted(struct client *c, int64_t *compacted, int64_t limit, struct err
 
 /* --- leases ------------------------------------------------------------------------- */
 
-static int
-by_id(const void *a, const void *b)
-{
-    int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
-
-    return (x > y) - (x < y);
-}
-
 bool
 lease_ids_contain(const struct lease_ids *ids, int64_t id)
 {
-    return ids->n > 0 && bsearch(&id, ids->id, ids->n, sizeof id, by_id) != NULL;
+    return ids->n > 0 && bsearch(&id, ids->id, ids->n, sizeof id, i64_order) != NULL;
 }
 
 t4_status
@@ -210,7 +203,7 @@ remote_leases(struct client *c, struct lease_ids *out, struct error *error)
     out->id = mem_alloc((r->n_leases + 1) * sizeof *out->id);
     for (; out->n < r->n_leases; out->n++)
         out->id[out->n] = r->leases[out->n]->id;
-    qsort(out->id, out->n, sizeof *out->id, by_id);
+    qsort(out->id, out->n, sizeof *out->id, i64_order);
     remote_free(r);
     return T4_OK;
 }

@@ -48,7 +48,7 @@ struct node_cluster_options {
     void (*send_notice)(void *arg, uint64_t peer, struct t4_slice message);
     /* The same for a ping, on the connection for requests.  NULL: it sends none. */
     bool (*send_request)(void *arg, uint64_t peer, struct t4_slice message);
-    /* The view's leader, term, is_ready or has_left changed. No lock is held. */
+    /* The view's leader, term or is_ready changed, or this server has left. No lock is held. */
     void (*changed)(void *arg);
 };
 
@@ -95,12 +95,10 @@ struct node_cluster_view {
     bool is_ready;         /* there is a leader, and this server has caught up with it */
     /* False while the users and roles here may be outdated: accept no clients yet. */
     bool may_serve;
-    bool has_left;    /* after node_cluster_leave(): no other server needs this one */
     bool is_diverged; /* as node_is_diverged(); then it is not ready */
     bool is_replica;
     bool is_slow; /* it stores writes far more slowly than a majority of the servers */
-    /* On the leader: the servers that must sync a write. None: the store commits it. */
-    uint64_t member[NODE_SERVERS_MAX];
+    /* On the leader: how many servers must sync a write. None: the store commits it. */
     uint32_t n_members;
     uint32_t n_joining; /* followers that are expected to be members in a moment */
     bool never_syncs;   /* on any server: --follower-wait-mode=none */

@@ -16,7 +16,6 @@
 #ifndef NODE_COMPACTOR_H
 #define NODE_COMPACTOR_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "format/ages.h"

@@ -229,10 +229,8 @@ node_range_chunk(struct node *n, const struct range_request *r, size_t max_bytes
 }
 
 static bool
-no_lease(void *arg, int64_t id)
+no_lease(void *, int64_t)
 {
-    (void)arg;
-    (void)id;
     return false; /* a read-only transaction never asks */
 }
 

@@ -10,7 +10,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/env/file.h"
 #include "base/hints.h"
@@ -770,17 +769,13 @@ wait_for_next_term(struct restore *r, struct error *error)
 static void
 report(const struct restore *r, struct node_restored *out)
 {
-    char restored[24], previous[24], revision[24];
-
     *out = (struct node_restored){r->moment.point, r->facts.previous,
                                   r->checkpoint.revision};
     if (r->request->mirror != NULL) /* it logs a line of its own */
         return;
-    snprintf(restored, sizeof restored, "%" PRId64, out->point.revision);
-    snprintf(previous, sizeof previous, "%" PRId64, out->previous);
-    snprintf(revision, sizeof revision, "%" PRId64, out->revision);
-    LOG_WARN("the database was restored", "restored_revision", restored,
-             "previous_revision", previous, "revision", revision, NULL);
+    LOG_WARN("the database was restored", "restored_revision",
+             log_i64(out->point.revision).text, "previous_revision",
+             log_i64(out->previous).text, "revision", log_i64(out->revision).text, NULL);
 }
 
 /* Returns false if another restore is running. */
@@ -795,8 +790,7 @@ begin(struct restore *r)
     is_free = !s->view.is_running;
     if (is_free)
         s->view = (struct node_restore_view){.is_running = true,
-                                             .began_ms = o->env->wall_ns(o->env->state) /
-                                                         MILLISECOND,
+                                             .began_ms = env_wall_ms(o->env),
                                              .revision = r->request->moment.revision};
     mutex_unlock(&s->lock);
     if (!is_free)

@@ -6,8 +6,6 @@
 #ifndef NODE_SCRUBBING_H
 #define NODE_SCRUBBING_H
 
-#include <stdbool.h>
-
 struct node;
 
 /* True if this server scrubs it, and that keeps failing, or a pass takes too long. */

@@ -9,8 +9,8 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
+#include "base/array.h"
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -180,10 +180,7 @@ add_lease(struct work *w, int64_t id, const struct version *v)
 {
     struct lease_record *l;
 
-    if (w->n_leases == w->lease_capacity) {
-        w->lease_capacity = w->lease_capacity * 2 + 64;
-        w->leases = mem_realloc(w->leases, w->lease_capacity * sizeof *w->leases);
-    }
+    array_make_room(w->leases, w->n_leases, w->lease_capacity);
     l = &w->leases[w->n_leases];
     l->id = id;
     if (lease_value_decode(v->value, &l->ttl, &l->remaining))
@@ -417,12 +414,11 @@ with_everything(struct node *n, struct node_state_job *job, uint64_t room,
 }
 
 static t4_status
-use_for_hash(const struct work *w, struct revisions *h,
-             const struct snapshot_facts *facts, void *out, struct error *error)
+use_for_hash(const struct work *, struct revisions *h, const struct snapshot_facts *facts,
+             void *out, struct error *error)
 {
     struct node_kv_hash *result = out;
 
-    (void)w;
     return snapshot_hash(h, facts, &result->hash, error);
 }
 
@@ -446,16 +442,14 @@ use_for_snapshot(const struct work *w, struct revisions *h,
                  const struct snapshot_facts *facts, void *out, struct error *error)
 {
     struct snapshot_result *result = out;
-    char revision[24], bytes[24];
     t4_status status =
         snapshot_write(w->state->core->options.env, w->state->temporary_dir, h, facts,
                        &result->file, &result->size, error);
 
     if (status != T4_OK)
         return status;
-    snprintf(revision, sizeof revision, "%" PRId64, revisions_revision(h));
-    snprintf(bytes, sizeof bytes, "%" PRIu64, result->size);
-    LOG_INFO("sending a snapshot to a client", "revision", revision, "bytes", bytes,
+    LOG_INFO("sending a snapshot to a client", "revision",
+             log_i64(revisions_revision(h)).text, "bytes", log_u64(result->size).text,
              NULL);
     return T4_OK;
 }

@@ -11,7 +11,6 @@
  */
 #include "plugin/options.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>

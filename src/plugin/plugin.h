@@ -9,8 +9,6 @@
 #ifndef PLUGIN_PLUGIN_H
 #define PLUGIN_PLUGIN_H
 
-#include <stdbool.h>
-
 #include "base/error.h"
 #include "include/t4_plugin.h"
 

@@ -80,9 +80,8 @@ store_requests_count_call(struct t4_call *call, uint32_t kind, t4_status result)
 }
 
 void
-store_requests_render(void *unused, struct buffer *out)
+store_requests_render(void *, struct buffer *out)
 {
-    (void)unused;
     metrics_head(out, "t4_store_requests_total", "counter",
                  "Requests to the object store, including retries, pages and parts");
     for (size_t k = 0; k < N_KINDS; k++)

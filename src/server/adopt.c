@@ -5,7 +5,6 @@
  */
 #include "server/adopt.h"
 
-#include <inttypes.h>
 #include <unistd.h>
 
 #include "base/env/when.h"
@@ -158,21 +157,18 @@ remove_all_members(const struct first_start *f, struct error *error)
 static void
 wait_for_leader(unsigned seconds_left)
 {
-    char left[16];
-
-    snprintf(left, sizeof left, "%u", seconds_left);
     if (seconds_left % 15 == 0)
-        LOG_INFO("checking that no leader is alive", "seconds_left", left, NULL);
+        LOG_INFO("checking that no leader is alive", "seconds_left",
+                 log_u64(seconds_left).text, NULL);
     sleep(1);
 }
 
 static void
 log_loss(const char *message, const char *branch, const struct recovery *r)
 {
-    char revision[24], time[WHEN_BYTES];
+    char time[WHEN_BYTES];
 
-    snprintf(revision, sizeof revision, "%" PRId64, r->last.revision);
-    LOG_WARN(message, "revision", revision, "written",
+    LOG_WARN(message, "revision", log_i64(r->last.revision).text, "written",
              r->last.index > 0 ? when_format(r->last.time_ms, time) : "never",
              "last_leader", r->lock.address, "branch", branch, NULL);
 }

@@ -37,11 +37,9 @@ static void
 remove_half_authority(struct env *env, const char *dir)
 {
     bool has_key = directory_has(dir, "ca.key");
-    char *path = env_path(dir, has_key ? "ca.key" : "ca.pem");
 
     if (has_key != directory_has(dir, "ca.pem"))
-        env->unlink(env->state, path, NULL);
-    mem_free(path);
+        env_remove_file(env, dir, has_key ? "ca.key" : "ca.pem", NULL);
 }
 
 t4_status

@@ -58,13 +58,12 @@ blame(struct guard *g, const char *database)
 }
 
 static void
-on_fault(int number, siginfo_t *info, void *context)
+on_fault(int number, siginfo_t *info, void *)
 {
     const struct log_sink *sink = log_get_sink();
     struct guard *g = process_guard;
     bool is_ours = info->si_code > 0 || info->si_pid == getpid(); /* not kill(1) */
 
-    (void)context;
     if (is_ours && sink != NULL && sink->database != NULL) {
         blame(g, sink->database);
     } else if (is_ours && number != SIGABRT) {

@@ -8,7 +8,6 @@
 #include <time.h>
 
 #include "base/env/file.h"
-#include "base/memory.h"
 #include "base/units.h"
 #include "format/servers.h"
 #include "log/leadership/leadership.h"
@@ -39,7 +38,6 @@ emptied_clean_up(void)
     static const char *const notes[] = {"store-memory", "store-loss", "store-slots",
                                         "place",        SERVERS_KEY,  ADDRESSES_KEY,
                                         KEPT_LOCK_FILE};
-    struct env *env = env_posix();
     const char *dir = watched;
 
     if (dir == NULL || count_marks(dir) == N_MARKS)
@@ -50,10 +48,6 @@ emptied_clean_up(void)
             return;
         nanosleep(&(struct timespec){.tv_nsec = 100 * MILLISECOND}, NULL);
     }
-    for (size_t i = 0; i < sizeof notes / sizeof notes[0]; i++) {
-        char *path = env_path(dir, notes[i]);
-
-        env->unlink(env->state, path, NULL);
-        mem_free(path);
-    }
+    for (size_t i = 0; i < sizeof notes / sizeof notes[0]; i++)
+        env_remove_file(env_posix(), dir, notes[i], NULL);
 }

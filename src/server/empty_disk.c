@@ -26,11 +26,10 @@ struct asking {
 
 /* On the accepting thread, which has nothing else to do yet. */
 static void
-ask_caller(void *arg, enum listen_for which, int fd)
+ask_caller(void *arg, enum listen_for, int fd)
 {
     struct asking *a = arg;
 
-    (void)which;
     if (a->is_welcome)
         close(fd);
     else

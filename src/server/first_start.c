@@ -14,7 +14,6 @@
 #include "base/env/file.h"
 #include "base/hints.h"
 #include "base/log.h"
-#include "base/memory.h"
 #include "base/units.h"
 #include "server/adopt.h"
 #include "server/etcd_flags.h"
@@ -91,13 +90,6 @@ first_start_drop_mirror(struct run_options *o)
     o->set.mirror.endpoints = NULL;
 }
 
-static void
-fill_note(void *store, const struct env_stat *st, struct buffer *text)
-{
-    (void)st;
-    buffer_append_text(text, object_url(store));
-}
-
 t4_status
 first_start_note_store(const struct run_options *o, struct object_store *store,
                        struct error *error)
@@ -105,7 +97,8 @@ first_start_note_store(const struct run_options *o, struct object_store *store,
     struct env *env = env_posix();
     t4_status st = env->mkdir(env->state, o->own_dir, error);
 
-    return st == T4_OK ? env_replace_file(env, o->own_dir, NOTE, fill_note, store, error)
+    return st == T4_OK ? env_replace_file(env, o->own_dir, NOTE, env_fill_text,
+                                          (char *)object_url(store), error)
                        : st;
 }
 
@@ -138,27 +131,20 @@ is_store_noted(const struct first_start *f)
     return strcmp(url, object_url(f->store)) == 0;
 }
 
-static void
-fill_guard(void *arg, const struct env_stat *st, struct buffer *text)
-{
-    (void)arg, (void)st;
-    buffer_append_text(text, "This directory holds t4's data. This file keeps etcd from "
-                             "starting an empty database here.\n");
-}
-
 void
 first_start_finish(const struct run_options *o)
 {
     struct env *env = env_posix();
-    char *path = env_path(o->own_dir, NOTE);
 
     if (directory_has(o->own_dir, "identity")) {
-        env->unlink(env->state, path, NULL);
+        env_remove_file(env, o->own_dir, NOTE, NULL);
         if (!directory_has(o->set.place.data_dir, ETCD_GUARD)) /* each start tries */
-            (void)env_replace_file(env, o->set.place.data_dir, ETCD_GUARD, fill_guard,
-                                   NULL, &(struct error){0});
+            (void)env_replace_file(
+                env, o->set.place.data_dir, ETCD_GUARD, env_fill_text,
+                "This directory holds t4's data. This file keeps etcd from "
+                "starting an empty database here.\n",
+                &(struct error){0});
     }
-    mem_free(path);
 }
 
 /* --- the store and its servers ------------------------------------------------------ */

@@ -12,7 +12,6 @@
  */
 #include "server/from_snapshot.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -45,12 +44,11 @@ struct beginning {
 /* --- the note ----------------------------------------------------------------------------- */
 
 static void
-note_text(void *arg, const struct env_stat *st, struct buffer *text)
+note_text(void *arg, const struct env_stat *, struct buffer *text)
 {
     const struct beginning *b = arg;
     struct restored_note note;
 
-    (void)st;
     memcpy(note.sha256, b->sha256, SHA256_BYTES);
     snprintf(note.source, sizeof note.source, "%s", b->options->set.begin.from_snapshot);
     text_encode(text, &restored_text, &note);
@@ -180,34 +178,29 @@ begun_from_another(const struct beginning *b, struct error *error)
 static void
 say_restored(const struct run_options *o, const struct snapshot_restored *r)
 {
-    char revision[24], compacted[24], records[24], leases[24], users[24], roles[24];
     int64_t bump = o->set.begin.bump_revision;
 
-    snprintf(revision, sizeof revision, "%" PRId64, r->revision);
-    snprintf(compacted, sizeof compacted, "%" PRId64, r->compacted);
-    snprintf(records, sizeof records, "%" PRIu64, r->records);
-    snprintf(leases, sizeof leases, "%" PRIu64, r->leases);
-    snprintf(users, sizeof users, "%" PRIu64, r->users);
-    snprintf(roles, sizeof roles, "%" PRIu64, r->roles);
     if (r->was_stored)
         LOG_INFO("an earlier start had restored the snapshot", "snapshot",
                  o->set.begin.from_snapshot, NULL);
     else
         LOG_INFO("restored the snapshot", "snapshot", o->set.begin.from_snapshot,
-                 "revision", revision, "compacted_revision", compacted, "records",
-                 records, "leases", leases, NULL);
+                 "revision", log_i64(r->revision).text, "compacted_revision",
+                 log_i64(r->compacted).text, "records", log_u64(r->records).text,
+                 "leases", log_u64(r->leases).text, NULL);
     /* etcd's usual bump covers the writes since the snapshot, but none of t4's jumps (I10). */
     if (!r->was_stored && bump > 0 && !jump_lies_between(0, bump))
         LOG_WARN("--bump-revision is too small if the old database's revisions have "
                  "jumped since the snapshot",
-                 "revision", revision, "hint",
+                 "revision", log_i64(r->revision).text, "hint",
                  "this is fine if it was etcd, or if no client has seen a higher "
                  "revision; otherwise restore again without --bump-revision and "
                  "--mark-compacted",
                  NULL);
     if (r->users + r->roles > 0)
-        LOG_INFO("restored users and roles", "users", users, "roles", roles,
-                 "authentication", r->auth_enabled ? "enabled" : "disabled", NULL);
+        LOG_INFO("restored users and roles", "users", log_u64(r->users).text, "roles",
+                 log_u64(r->roles).text, "authentication",
+                 r->auth_enabled ? "enabled" : "disabled", NULL);
 }
 
 /* Nothing else runs yet, and a sort in memory spares a temporary copy of all the data. */

@@ -50,13 +50,6 @@ initial_members_next(const struct run_options *o, const char **rest,
     return false;
 }
 
-static void
-fill_forming(void *arg, const struct env_stat *st, struct buffer *text)
-{
-    (void)arg, (void)st;
-    buffer_append_text(text, "Most members of --initial-cluster have yet to join.\n");
-}
-
 t4_status
 initial_members_note(const struct run_options *o, struct error *error)
 {
@@ -64,7 +57,9 @@ initial_members_note(const struct run_options *o, struct error *error)
         !etcd_flags_list_others(o->etcd, o->set.clients.node_id) ||
         directory_has(o->own_dir, SERVERS_KEY))
         return T4_OK;
-    return env_replace_file(env_posix(), o->own_dir, FORMING, fill_forming, NULL, error);
+    return env_replace_file(env_posix(), o->own_dir, FORMING, env_fill_text,
+                            "Most members of --initial-cluster have yet to join.\n",
+                            error);
 }
 
 /* A member with several URLs has them in a row. */
@@ -113,11 +108,8 @@ ask_members(void *arg)
     struct listed_server other;
 
     if (has_formed(w)) {
-        struct env *env = env_posix();
-        char *path = env_path(o->own_dir, FORMING);
-
-        env->unlink(env->state, path, NULL); /* or the next start does */
-        mem_free(path);
+        env_remove_file(env_posix(), o->own_dir, FORMING,
+                        NULL); /* or the next start does */
         return UNTIL_WOKEN;
     }
     while (!w->is_stopping && initial_members_next(o, &rest, &other))

@@ -48,8 +48,7 @@ call(struct service *service, const char *method, const ProtobufCMessage *reques
     int code;
 
     grpc_call_direct(service, method, request, &r);
-    chain_copy(&r.node.response, buffer_reserve(response, r.node.response.length + 1));
-    response->len += r.node.response.length;
+    chain_flatten(&r.node.response, response);
     chain_free(&r.node.response);
     if (r.node.error == ETCD_OK || r.node.error == harmless)
         return T4_OK;

@@ -10,9 +10,6 @@
  */
 #include "server/memory_plan.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "base/env/allowance.h"
 #include "base/env/pages.h"
 #include "base/log.h"
@@ -49,7 +46,6 @@ memory_plan(int64_t wanted, struct memory_plan *out)
 {
     uint64_t there_is = wanted > 0 ? (uint64_t)wanted : allowed_memory();
     uint64_t total = there_is < LEAST ? LEAST : there_is;
-    char mib[24];
 
     *out = (struct memory_plan){
         /*
@@ -76,9 +72,8 @@ memory_plan(int64_t wanted, struct memory_plan *out)
         pages_map_blocks_from(LARGE_BLOCK);
     if (total >= FEW)
         return;
-    snprintf(mib, sizeof mib, "%" PRIu64, there_is / MIB);
-    LOG_WARN("memory is low: the system may kill the server under load", "mib", mib,
-             "remedy", "give it 256 MiB or more", NULL);
+    LOG_WARN("memory is low: the system may kill the server under load", "mib",
+             log_u64(there_is / MIB).text, "remedy", "give it 256 MiB or more", NULL);
 }
 
 /* --- hosted databases ----------------------------------------------------------------------- */

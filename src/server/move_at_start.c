@@ -5,6 +5,7 @@
  */
 #include "server/move_at_start.h"
 
+#include "base/encode.h"
 #include "base/env/file.h"
 #include "base/env/tree.h"
 #include "base/log.h"
@@ -145,8 +146,7 @@ line_of_snapshot(const struct run_options *o, struct snapshot_line *out,
     if (!from_snapshot_origin(o, sha256))
         return error_set(error, T4_E_IO, "cannot read the file restored in %s",
                          o->own_dir);
-    for (size_t i = 0; i < SHA256_BYTES; i++, n += 2)
-        snprintf(out->text + n, sizeof out->text - n, "%02x", sha256[i]);
+    hex_write(out->text + n, sha256, SHA256_BYTES);
     return T4_OK;
 }
 

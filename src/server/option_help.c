@@ -3,30 +3,11 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <string.h>
 
 #include "server/options.h"
+#include "server/values.h"
 
-/* Prints `text` indented and wrapped at 80 columns. */
-static void
-print_wrapped(FILE *out, const char *text)
-{
-    size_t column = 0;
-
-    while (*text != '\0') {
-        size_t n = strcspn(text, " ");
-
-        if (column == 0 || column + 1 + n > 80)
-            column = (size_t)fprintf(out, "%s        ", column == 0 ? "" : "\n") -
-                     (column != 0);
-        else
-            column += (size_t)fprintf(out, " ");
-        column += (size_t)fprintf(out, "%.*s", (int)n, text);
-        text += n;
-        text += strspn(text, " ");
-    }
-    fprintf(out, "\n");
-}
+#define INDENT 8
 
 void
 run_options_explain(FILE *out, const struct setting *s)
@@ -36,7 +17,7 @@ run_options_explain(FILE *out, const struct setting *s)
 
     fprintf(out, "  --%s%s%s\n", s->name, s->argument != NULL ? "=" : "",
             s->argument != NULL ? s->argument : "");
-    print_wrapped(out, s->help);
+    print_wrapped(out, s->help, fprintf(out, "%*s", INDENT, ""), INDENT);
     if (alias != NULL)
         fprintf(out, "        As in etcd: --%s\n", alias);
     setting_variable(s->name, variable, sizeof variable);
@@ -44,7 +25,7 @@ run_options_explain(FILE *out, const struct setting *s)
     snprintf(tail, sizeof tail, "[%s;%s%s%s valid: %s]", variable,
              by_default != NULL ? " default " : "", by_default != NULL ? by_default : "",
              by_default != NULL ? ";" : "", valid);
-    print_wrapped(out, tail);
+    print_wrapped(out, tail, fprintf(out, "%*s", INDENT, ""), INDENT);
 }
 
 void

@@ -13,7 +13,6 @@
  */
 #include "server/options_int.h"
 
-#include <stdarg.h>
 #include <string.h>
 
 #include "base/env/file.h"
@@ -27,17 +26,14 @@ void
 options_warn(struct run_options *o, const char *format, ...)
 {
     char text[512];
-    va_list ap;
 
     if (o->n_warnings == MAX_WARNINGS)
         return;
-    va_start(ap, format);
-    vsnprintf(text, sizeof text, format, ap);
-    va_end(ap);
+    format_arguments(text, format);
     o->warnings[o->n_warnings++] = mem_strdup(text);
 }
 
-struct found *
+static struct found *
 options_found(struct options_reader *r, const struct setting *s)
 {
     return &r->found[s - settings_table];
@@ -72,13 +68,7 @@ run_options_configure_log(const struct run_options *o)
 bool
 directory_has(const char *dir, const char *name)
 {
-    struct env *env = env_posix();
-    char *path = env_path(dir, name);
-    struct env_stat st;
-    bool has = env->stat(env->state, path, &st, NULL) == T4_OK;
-
-    mem_free(path);
-    return has;
+    return env_has_file(env_posix(), dir, name);
 }
 
 /* --- finding the texts -------------------------------------------------------------- */

@@ -22,7 +22,6 @@ struct options_reader {
     struct error *error;
 };
 
-struct found *options_found(struct options_reader *r, const struct setting *s);
 const struct setting *options_named(const char *name);
 bool options_is_default(struct options_reader *r, const char *name);
 bool options_is_service_link(const char *name, const char *value);

@@ -53,11 +53,10 @@ struct peers {
 /* --- from the network --------------------------------------------------------------- */
 
 static void
-on_accept(void *arg, enum listen_for which, int fd)
+on_accept(void *arg, enum listen_for, int fd)
 {
     struct peers *p = arg;
 
-    (void)which;
     network_accept(p->network, fd);
 }
 

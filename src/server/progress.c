@@ -7,7 +7,6 @@
 
 #include <inttypes.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -74,7 +73,7 @@ static void
 draw(const struct task_view *task, uint64_t now)
 {
     uint64_t seconds = (now - task->began_ns) / SECOND;
-    char own[TASK_TEXT_BYTES], number[24];
+    char own[TASK_TEXT_BYTES];
     const char *text = own;
 
     task_describe(task, own);
@@ -88,8 +87,7 @@ draw(const struct task_view *task, uint64_t now)
     if (progress.in_log) {
         if (progress.shown_ns != 0 && now - progress.shown_ns < LOG_EVERY_NS)
             return;
-        snprintf(number, sizeof number, "%" PRIu64, seconds);
-        LOG_INFO("still starting", "step", text, "seconds", number, NULL);
+        LOG_INFO("still starting", "step", text, "seconds", log_u64(seconds).text, NULL);
     } else {
         clear_line();
         fprintf(stderr, "%s (%" PRIu64 ":%02" PRIu64 ")", text, seconds / 60,
@@ -199,13 +197,10 @@ void
 progress_show(const char *format, ...)
 {
     char text[TASK_STEP_BYTES];
-    va_list ap;
 
     if (!progress.running)
         return;
-    va_start(ap, format);
-    vsnprintf(text, sizeof text, format, ap);
-    va_end(ap);
+    format_arguments(text, format);
     task_step(&progress.task, text, TASK_UNCOUNTED, 0);
 }
 

@@ -16,7 +16,6 @@
 #ifndef SERVER_PROGRESS_H
 #define SERVER_PROGRESS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /*

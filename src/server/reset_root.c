@@ -60,9 +60,8 @@ open_existing_store(struct reset *r, struct error *error)
 /* --- the change --------------------------------------------------------------------- */
 
 static void
-fatal(void *arg, const struct error *error)
+fatal(void *, const struct error *error)
 {
-    (void)arg;
     LOG_ERROR("stopped; the password may or may not have changed", "reason",
               error->message, "hint", error->hint, NULL);
     ending_now(EXIT_FAILED);

@@ -7,8 +7,6 @@
  */
 #include "server/role.h"
 
-#include <stdio.h>
-
 #include "base/env/file.h"
 #include "base/env/lazy.h"
 #include "base/hints.h"
@@ -18,7 +16,6 @@
 #include "data/branch/branch.h"
 #include "fleet/catalog/catalog.h"
 #include "fleet/forks.h"
-#include "log/leadership/leadership.h"
 #include "node/standby.h"
 #include "plugin/object/place.h"
 #include "plugin/object/redirect.h"
@@ -478,9 +475,8 @@ heed_promotion(struct site_watch *w, const struct promotion_signs *signs,
 /* --- the thread --------------------------------------------------------------------- */
 
 static void
-fill_copy(void *site, const struct env_stat *st, struct buffer *text)
+fill_copy(void *site, const struct env_stat *, struct buffer *text)
 {
-    (void)st;
     site_encode(text, site);
 }
 

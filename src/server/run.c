@@ -32,7 +32,6 @@
 #include "server/auto_tls.h"
 #include "server/crash.h"
 
-#include <inttypes.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -193,14 +192,13 @@ log_serving(struct server *s, const char *message)
     const struct run_options *o = &s->options;
     struct buffer endpoints = {0}, metrics = {0};
     struct node_status status;
-    char revision[24];
 
     append_addresses(&endpoints, o->listen, o->n_listen);
     append_addresses(&metrics, o->metrics, o->n_metrics);
     node_status(s->node, &status);
-    snprintf(revision, sizeof revision, "%" PRId64, status.revision);
-    LOG_INFO(message, "endpoints", (const char *)endpoints.data, "revision", revision,
-             "data_dir", o->set.place.data_dir, "engine", status.engine_name, "metrics",
+    LOG_INFO(message, "endpoints", (const char *)endpoints.data, "revision",
+             log_i64(status.revision).text, "data_dir", o->set.place.data_dir, "engine",
+             status.engine_name, "metrics",
              o->n_metrics > 0 ? (const char *)metrics.data : "off",
              s->standby != NULL ? "role" : NULL, "standby", NULL);
     buffer_free(&endpoints);
@@ -275,10 +273,8 @@ is_from_outside(const siginfo_t *info)
 }
 
 static void
-exit_at_once(int number, siginfo_t *info, void *context)
+exit_at_once(int, siginfo_t *info, void *)
 {
-    (void)number;
-    (void)context;
     if (!is_from_outside(info))
         return;
     if (stops_unasked) {
@@ -291,9 +287,8 @@ exit_at_once(int number, siginfo_t *info, void *context)
 
 /* The gRPC library aborts silently when malloc() fails. */
 static void
-say_abort(int ignored)
+say_abort(int)
 {
-    (void)ignored;
     log_writer_last_words("t4: ended by abort(): the line above says why; if there is "
                           "none, a library ran out of memory\n");
 }
@@ -459,9 +454,8 @@ wait_for_stop(struct server *s)
 
 /* On any thread. */
 static void
-fatal(void *arg, const struct error *error)
+fatal(void *, const struct error *error)
 {
-    (void)arg;
     report(error);
     log_writer_flush();
     emptied_clean_up();
@@ -501,9 +495,8 @@ deposed(void *arg, const struct error *why)
 
 /* Runs on a node thread, which cannot stop the node itself. */
 static void
-vacant(void *arg)
+vacant(void *)
 {
-    (void)arg;
     kill(getpid(), SIGNAL_VACANT);
 }
 
@@ -559,11 +552,10 @@ take_http(void *arg, enum listen_for which, int fd)
 }
 
 static void
-take_grpc(void *arg, enum listen_for which, int fd)
+take_grpc(void *arg, enum listen_for, int fd)
 {
     struct server *s = arg;
 
-    (void)which;
     grpc_api_connect(s->api, fd, listen_database(s->listen, fd));
 }
 

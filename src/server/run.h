@@ -12,8 +12,6 @@
 #define EXIT_FAILED 1 /* the server could not start, or had to stop */
 #define EXIT_USAGE 2  /* a flag or variable is wrong */
 
-struct given_settings;
-
 /* Runs the server and returns the exit status. Call it before any other thread exists. */
 int server_run(const struct given_settings *given, char *const *environment,
                users_applier *apply_users);

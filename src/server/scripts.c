@@ -162,18 +162,15 @@ check_prefix(struct service *service, const char *prefix, struct error *error)
     struct service_request r = {SERVICE_RANGE, .may_keep_thread = true};
     char *end = mem_strdup(prefix);
     struct buffer bytes = {0};
-    struct byte_reader fields;
-    struct wire_field f;
-    bool is_used = false;
+    bool is_used;
 
     end[strlen(end) - 1]++;
     r.range = (struct range_request){slice_str(prefix), slice_str(end),
                                      .serializable = true, .count_only = true};
     service_submit_and_wait(service, &r);
-    chain_copy(&r.node.response, buffer_reserve(&bytes, r.node.response.length + 1));
-    fields = reader_of(slice_of(bytes.data, r.node.response.length));
-    while (wire_next_field(&fields, &f))
-        is_used |= f.number == PB_RANGE_RESPONSE_COUNT;
+    is_used =
+        wire_find_field(chain_flatten(&r.node.response, &bytes), PB_RANGE_RESPONSE_COUNT)
+            .v != 0;
     chain_free(&r.node.response);
     buffer_free(&bytes);
     mem_free(end);

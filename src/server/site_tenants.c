@@ -142,13 +142,12 @@ site_each_tenant(const struct sites *s, enum site_side side, family_fn *fn, void
 
 /* A first copy writes the manifest last. */
 static t4_status
-look_for_copy(void *walk, struct object_store *own, struct object_store *other,
+look_for_copy(void *walk, struct object_store *own, struct object_store *,
               struct error *error)
 {
     struct objectlog *log = sites_handle(((struct tenant_walk *)walk)->sites, own);
     t4_status status = objectlog_refresh_manifest(log, error);
 
-    (void)other;
     objectlog_close(log);
     return status;
 }

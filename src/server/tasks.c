@@ -10,7 +10,6 @@
 #include "base/env/thread.h"
 #include "base/memory.h"
 #include "data/branch/branch.h"
-#include "fleet/catalog/catalog.h"
 #include "tools/backup/backup.h"
 #include "tools/script/files.h"
 
@@ -206,10 +205,8 @@ expose_backup(struct server_tasks *t, struct backup *b)
 }
 
 static void
-ignore_progress(void *arg, const struct backup_progress *p)
+ignore_progress(void *, const struct backup_progress *)
 {
-    (void)arg;
-    (void)p;
 }
 
 /* The URL of a fleet is that of its catalog without the last folder. */

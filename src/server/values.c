@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "server/values.h"
+#include "base/parse.h"
 
 #include <arpa/inet.h>
 #include <fnmatch.h>
@@ -50,10 +51,25 @@ name_matches(const char *patterns, const char *name)
     return false;
 }
 
-static bool
-is_digit(char c)
+void
+print_wrapped(FILE *out, const char *text, int column, int indent)
 {
-    return c >= '0' && c <= '9';
+    bool first = true;
+
+    while (*text != '\0') {
+        int n = (int)strcspn(text, " ");
+
+        if (!first && column + 1 + n > 80) {
+            fprintf(out, "\n%*s", indent, "");
+            column = indent;
+            first = true;
+        }
+        column += fprintf(out, "%s%.*s", first ? "" : " ", n, text);
+        first = false;
+        text += n;
+        text += strspn(text, " ");
+    }
+    fputc('\n', out);
 }
 
 /* --- addresses ---------------------------------------------------------------------- */

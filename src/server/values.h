@@ -8,9 +8,8 @@
 #ifndef SERVER_VALUES_H
 #define SERVER_VALUES_H
 
-#include <stdbool.h>
 #include <stddef.h>
-#include <stdint.h>
+#include <stdio.h>
 
 #include "base/parse.h"
 
@@ -44,5 +43,8 @@ void address_format(const struct address *a, char *out, size_t n);
 
 /* Is `name` among these patterns? Spaces separate them, and * matches anything. NULL: no. */
 bool name_matches(const char *patterns, const char *name);
+
+/* Continues the line at `column`, and indents further lines by `indent`.  Lines have 80 columns. */
+void print_wrapped(FILE *out, const char *text, int column, int indent);
 
 #endif

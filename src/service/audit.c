@@ -12,7 +12,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/encode.h"
 #include "base/json_writer.h"
 #include "base/usage/usage.h"
 #include "data/script/header.h"
@@ -93,8 +92,7 @@ shorten(struct buffer *out, const char *name, struct t4_slice text, size_t max)
     char member[32], hex[2 * SHA256_BYTES + 1];
 
     sha256(text, hash);
-    for (size_t i = 0; i < sizeof hash; i++)
-        snprintf(hex + 2 * i, 3, "%02x", hash[i]);
+    sha256_hex(hash, hex);
     snprintf(member, sizeof member, "%s_sha256", name);
     jw_text(out, member, hex);
     for (int i = 0; i < 3 && (text.data[max] & 0xc0) == 0x80; i++)

@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/memory.h"
+#include "base/parse.h"
 #include "format/servers.h"
 #include "format/wire/fields.h"
 #include "service/service_int.h"
@@ -131,12 +132,6 @@ static bool
 is_letter(uint8_t c)
 {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
-
-static bool
-is_digit(uint8_t c)
-{
-    return c >= '0' && c <= '9';
 }
 
 static size_t
@@ -304,9 +299,8 @@ service_member_add(struct service_request *r)
 }
 
 enum etcd_error
-service_check_member_add(const struct service *s, const struct service_request *r)
+service_check_member_add(const struct service *, const struct service_request *r)
 {
-    (void)s;
     for (size_t i = 0; i < r->member.n_urls; i++)
         if (!is_peer_url(trimmed(r->member.urls[i])))
             return ETCD_MEMBER_URLS;

@@ -8,16 +8,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/parse.h"
 #include "plugin/object/object.h"
 #include "service/service_int.h"
 
 #define MASK "***"
-
-static bool
-is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
 
 /* HOST:PORT or [IPV6]:PORT, but not a time of day. */
 static bool

@@ -19,7 +19,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/memory.h"
 #include "base/usage/usage.h"
 #include "service/contest_int.h"
 

@@ -11,8 +11,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/log.h"
 #include "base/usage/connections.h"
@@ -20,9 +18,8 @@
 #include "service/service_int.h"
 
 enum etcd_error
-service_check_disconnect(const struct service *s, const struct service_request *r)
+service_check_disconnect(const struct service *, const struct service_request *r)
 {
-    (void)s;
     if ((r->usage.user.len > 0) == (r->usage.address.len > 0))
         return failure_set(r->node.failure, CODE_INVALID_ARGUMENT,
                            "t4: name either a user or an address to disconnect");
@@ -52,7 +49,6 @@ service_disconnect(struct service_request *r)
 {
     struct usage_account *account = find_account(r);
     struct service *s = r->service;
-    char count[24];
     uint64_t number, closed;
 
     if (account == NULL)
@@ -67,9 +63,9 @@ service_disconnect(struct service_request *r)
     watch_hub_ask_guards(node_watch_hub(s->node));
     watch_hub_wake(node_watch_hub(s->node));
 
-    snprintf(count, sizeof count, "%" PRIu64, closed);
     LOG_INFO("disconnected a client", usage_kind_name(usage_account_kind(account)),
-             (const char *)usage_account_name(account).data, "connections", count, NULL);
+             (const char *)usage_account_name(account).data, "connections",
+             log_u64(closed).text, NULL);
     usage_account_unref(account);
     return closed;
 }

@@ -66,21 +66,6 @@ struct upload_check {
     struct service_request *write;
 };
 
-static int64_t
-revision_of(const struct chain *response)
-{
-    uint8_t *bytes = mem_alloc(response->length);
-    struct byte_reader in = reader_of(slice_of(bytes, response->length));
-    struct response_header header = {};
-    struct wire_field first;
-
-    chain_copy(response, bytes);
-    if (wire_next_field(&in, &first) && first.number == PB_HEADER)
-        wire_read_header(first.bytes, &header);
-    mem_free(bytes);
-    return header.revision;
-}
-
 static void
 upload_checked(struct service_request *request)
 {
@@ -90,7 +75,7 @@ upload_checked(struct service_request *request)
     /* The log that the store has may have lost the write. */
     bool has_jumped =
         is_stored && jump_lies_between(r->route.outcome.revision,
-                                       revision_of(&request->node.response));
+                                       wire_response_revision(&request->node.response));
 
     chain_free(&request->node.response);
     mem_free(c);

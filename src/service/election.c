@@ -67,13 +67,6 @@ contest_proclaim(struct contest *c)
         put_announcement(c);
 }
 
-/* Also called if the client does not lead: then it has already resigned. */
-static void
-resigned(struct contest *c)
-{
-    contest_reply_header(c);
-}
-
 void
 contest_resign(struct contest *c)
 {
@@ -82,7 +75,7 @@ contest_resign(struct contest *c)
         .kind = OPERATION_DELETE_RANGE,
         .delete_range = {.key = buffer_slice(&c->key)},
     };
-    contest_transact(c, resigned);
+    contest_transact(c, contest_reply_header);
 }
 
 /* --- Leader ------------------------------------------------------------------------- */

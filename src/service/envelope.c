@@ -50,8 +50,7 @@ static void
 write_chain(struct buffer *out, const struct chain *c)
 {
     buffer_append_varint(out, c->length);
-    chain_copy(c, buffer_reserve(out, c->length));
-    out->len += c->length;
+    chain_flatten(c, out);
 }
 
 /* --- requests without a client's message: keepalives, contests and the catalog ------ */
@@ -113,8 +112,8 @@ encode_compare(struct chain *out, const struct compare *c)
     wire_message_field(out, PB_TXN_REQUEST_COMPARE, &compare);
 }
 
-static void
-encode_step(struct chain *out, const struct txn_request *txn)
+void
+service_encode_plain_txn(struct chain *out, const struct txn_request *txn)
 {
     for (uint32_t i = 0; i < txn->n_compare; i++)
         encode_compare(out, &txn->compare[i]);
@@ -128,7 +127,7 @@ static void
 encode_own(const struct service_request *r, struct chain *out)
 {
     if (r->op == SERVICE_TXN)
-        encode_step(out, &r->node.txn);
+        service_encode_plain_txn(out, &r->node.txn);
     else if (r->op == SERVICE_DELETE_RANGE)
         wire_bytes_field(out, PB_DELETE_RANGE_REQUEST_KEY, r->node.delete_range.key);
     else if (r->op == SERVICE_LEASE_GRANT)

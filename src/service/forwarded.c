@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/memory.h"
 #include "base/trace/trace.h"
 #include "base/usage/usage.h"
@@ -70,12 +71,8 @@ forwarded_watch(struct router *t, struct service_request *r)
 static void
 unwatch(struct router *t, const struct forwarded *f)
 {
-    struct forwarded **at = &t->watched;
-
     mutex_lock(&t->lock);
-    while (*at != f)
-        at = &(*at)->next;
-    *at = f->next;
+    list_remove(&t->watched, f, next);
     mutex_unlock(&t->lock);
 }
 

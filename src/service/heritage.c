@@ -7,6 +7,7 @@
  */
 #include "service/heritage.h"
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/accounts/inherit.h"
 #include "data/watch/recheck.h"
@@ -88,14 +89,10 @@ heritage_offer(struct heritage *h, struct accounts *a)
 void
 heritage_free(struct heritage *h)
 {
-    struct heritage **link;
-
     if (h == NULL)
         return;
     mutex_lock(&h->host->heirs.lock);
-    for (link = &h->host->heirs.first; *link != h;)
-        link = &(*link)->next;
-    *link = h->next;
+    list_remove(&h->host->heirs.first, h, next);
     mutex_unlock(&h->host->heirs.lock);
     for (struct ancestor *a = h->eldest, *child; a != NULL; a = child) {
         child = a->child;

@@ -6,8 +6,6 @@
 #ifndef SERVICE_HOST_H
 #define SERVICE_HOST_H
 
-#include <stdbool.h>
-
 struct service;
 struct travel_host;
 

@@ -19,12 +19,6 @@ contest_locked(struct contest *c)
     contest_reply(c, &out);
 }
 
-static void
-unlocked(struct contest *c)
-{
-    contest_reply_header(c);
-}
-
 void
 contest_unlock(struct contest *c)
 {
@@ -32,5 +26,5 @@ contest_unlock(struct contest *c)
     c->request.node.delete_range =
         (struct delete_range_request){.key = buffer_slice(&c->key)};
     c->request.bytes = (uint32_t)c->key.len;
-    contest_submit(c, unlocked);
+    contest_submit(c, contest_reply_header);
 }

@@ -215,9 +215,8 @@ move_leader(const struct service_request *r)
 
 /* If the store did not answer, the copy has to do, as in any outage. */
 static void
-list_now(void *r, enum roster_outcome outcome)
+list_now(void *r, enum roster_outcome)
 {
-    (void)outcome;
     service_read(r);
 }
 

@@ -17,8 +17,6 @@
 #include "format/wire/fields.h"
 #include "service/contest_int.h"
 
-static void look(struct contest *c);
-
 /*
  * Sends a message.  The next step is contest_observe_next(), which may start before this
  * returns.
@@ -41,8 +39,7 @@ tell_leader(struct contest *c, int64_t revision, const struct key_value *kv)
     struct response_header header = c->answer.header;
 
     header.revision = revision;
-    buffer_clear(&c->key);
-    buffer_append_slice(&c->key, kv->key);
+    buffer_assign(&c->key, kv->key);
     c->told = revision;
     c->following = false;
     tell(c, &header, kv);
@@ -61,7 +58,7 @@ tell_next(struct contest *c)
     if (!contest_next_event(c, &deleted, &kv))
         contest_rest(c);
     else if (deleted)
-        look(c);
+        contest_observe(c);
     else
         tell(c, &c->answer.header, &kv);
 }
@@ -73,7 +70,7 @@ changed(struct contest *c)
     if (c->following)
         tell_next(c);
     else
-        look(c); /* a compaction has cancelled the watch */
+        contest_observe(c); /* a compaction has cancelled the watch */
     return true;
 }
 
@@ -95,7 +92,7 @@ first_put(struct contest *c)
     bool deleted;
 
     if (c->answer.canceled) {
-        look(c);
+        contest_observe(c);
         return true;
     }
     while (contest_next_event(c, &deleted, &kv))
@@ -121,17 +118,11 @@ looked(struct contest *c)
         contest_watch(c, &watch, first_put);
 }
 
-static void
-look(struct contest *c)
-{
-    contest_oldest(c);
-    contest_read(c, true, looked);
-}
-
 void
 contest_observe(struct contest *c)
 {
-    look(c);
+    contest_oldest(c);
+    contest_read(c, true, looked);
 }
 
 void

@@ -480,9 +480,8 @@ service_peer_message(struct service *s, uint64_t peer, struct t4_slice message)
 /* --- lost responses ----------------------------------------------------------------- */
 
 static bool
-was_sent_to(const struct router *t, const struct service_request *r, uint64_t peer)
+was_sent_to(const struct router *, const struct service_request *r, uint64_t peer)
 {
-    (void)t;
     return r->route.target == peer;
 }
 

@@ -9,7 +9,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "base/encode.h"
 #include <stdio.h>
 
 #include "base/env/coarse.h"
@@ -348,9 +347,8 @@ transact(struct service_request *r)
 /* --- form and bounds ---------------------------------------------------------------- */
 
 static enum etcd_error
-check_range(const struct service *s, const struct service_request *r)
+check_range(const struct service *, const struct service_request *r)
 {
-    (void)s;
     return txn_validate_range(&r->range);
 }
 
@@ -374,16 +372,14 @@ check_piece(const struct service *s, const struct service_request *r)
 }
 
 static enum etcd_error
-check_put(const struct service *s, const struct service_request *r)
+check_put(const struct service *, const struct service_request *r)
 {
-    (void)s;
     return txn_validate_put(&r->node.put);
 }
 
 static enum etcd_error
-check_delete_range(const struct service *s, const struct service_request *r)
+check_delete_range(const struct service *, const struct service_request *r)
 {
-    (void)s;
     return txn_validate_delete_range(&r->node.delete_range);
 }
 
@@ -394,9 +390,8 @@ check_txn(const struct service *s, const struct service_request *r)
 }
 
 static enum etcd_error
-check_alarm(const struct service *s, const struct service_request *r)
+check_alarm(const struct service *, const struct service_request *r)
 {
-    (void)s;
     return (unsigned)r->node.alarm.action > NODE_ALARM_DEACTIVATE ? ETCD_NO_ALARM_ACTION
                                                                   : ETCD_OK;
 }

@@ -26,7 +26,6 @@
 #ifndef SERVICE_SERVICE_H
 #define SERVICE_SERVICE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -356,6 +355,8 @@ struct service_request {
 void service_submit(struct service *s, struct service_request *r);
 /* The same, but blocks until the request is answered.  It sets done() itself. */
 void service_submit_and_wait(struct service *s, struct service_request *r);
+/* Appends a TxnRequest, whose operations must each concern one key and use no options. */
+void service_encode_plain_txn(struct chain *out, const struct txn_request *txn);
 /*
  * True for a change that may be prepared for long, such as a restore, a merge or the load of
  * a module.  Landing late, it would undo what its client did after giving up.  So it is

@@ -16,8 +16,6 @@
 #ifndef SERVICE_SERVICE_INT_H
 #define SERVICE_SERVICE_INT_H
 
-#include <stdatomic.h>
-
 #include "auth/tokens.h"
 #include "auth/trial.h"
 #include "base/env/lazy.h"

@@ -84,7 +84,7 @@ add(const struct service_request *r, uint64_t duration_ns)
     struct t4_slice subject = subject_of(r);
     uint32_t owner = tally_owner(usage_account_name(r->node.account));
     uint16_t slot;
-    struct slow_call c = {.time_ms = env->wall_ns(env->state) / MILLISECOND,
+    struct slow_call c = {.time_ms = env_wall_ms(env),
                           .duration_ms = duration_ns / MILLISECOND,
                           .request = service_op_name(r->op),
                           .error = r->node.error};

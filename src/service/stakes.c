@@ -6,7 +6,6 @@
 #include "service/stakes.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "base/parse.h"
@@ -36,13 +35,9 @@ struct backlog {
 set_cost(struct failure_cost *f, const char *event, bool is_alarming, const char *loses,
          const char *outcome, ...)
 {
-    va_list args;
-
     *f = (struct failure_cost){.event = event, .is_alarming = is_alarming};
     SAY(f->loses, "%s", loses);
-    va_start(args, outcome);
-    vsnprintf(f->outcome, sizeof f->outcome, outcome, args);
-    va_end(args);
+    format_arguments(f->outcome, outcome);
 }
 
 static void

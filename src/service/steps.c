@@ -341,12 +341,11 @@ contest_rest(struct contest *c)
 }
 
 static void
-hub_send(void *arg, struct chain *message, bool more)
+hub_send(void *arg, struct chain *message, bool)
 {
     struct contest *c = arg;
     bool mine;
 
-    (void)more;
     mutex_lock(&c->lock);
     mine = !c->over;
     c->running |= mine;

@@ -67,9 +67,8 @@ find_pool(const char *name)
 }
 
 enum etcd_error
-service_check_usage(const struct service *s, const struct service_request *r)
+service_check_usage(const struct service *, const struct service_request *r)
 {
-    (void)s;
     if (r->usage.limit < 0 || r->usage.limit > LIMIT_MAX)
         return failure_set(r->node.failure, CODE_INVALID_ARGUMENT,
                            "t4: the limit must be between 1 and %d", LIMIT_MAX);
@@ -312,8 +311,7 @@ merge_usage(struct service_request *r, const struct server_answer *answers, size
 static struct t4_slice
 move_response(struct chain *response, struct buffer *bytes)
 {
-    chain_copy(response, buffer_reserve(bytes, response->length + 1));
-    bytes->len = response->length;
+    chain_flatten(response, bytes);
     chain_free(response);
     return buffer_slice(bytes);
 }

@@ -141,20 +141,15 @@ bucket_of(uint64_t us)
 static bool
 has_inline_failure(const struct service_request *r)
 {
-    const struct chain *response = &r->node.response;
-    struct byte_reader fields;
-    struct wire_field f;
-    uint8_t *bytes;
-    bool found = false;
+    struct buffer bytes = {};
+    bool found;
 
     if (r->op != SERVICE_SCRIPT || !r->node.script.inline_failure)
         return false;
-    bytes = mem_alloc(response->length);
-    chain_copy(response, bytes);
-    fields = reader_of(slice_of(bytes, response->length));
-    while (!found && wire_next_field(&fields, &f))
-        found = f.number == PB_CALL_RESPONSE_FAILURE;
-    mem_free(bytes);
+    found = wire_find_field(chain_flatten(&r->node.response, &bytes),
+                            PB_CALL_RESPONSE_FAILURE)
+                .number != 0;
+    buffer_free(&bytes);
     return found;
 }
 

@@ -208,9 +208,8 @@ needs_plugin(const struct service_request *r)
 }
 
 enum etcd_error
-service_check_accounts(const struct service *s, const struct service_request *r)
+service_check_accounts(const struct service *, const struct service_request *r)
 {
-    (void)s;
     return needs_hashing(r) && r->auth.password.len > PASSWORD_BYTES_MAX
                ? ETCD_PASSWORD_TOO_LONG
                : ETCD_OK;

@@ -525,7 +525,7 @@ limit_to_token(struct waiting_call *c, uint64_t now)
 
     if (id == NULL)
         return;
-    now_ms = env->wall_ns(env->state) / MILLISECOND;
+    now_ms = env_wall_ms(env);
     left_ms = (id->expires_ms > now_ms ? id->expires_ms - now_ms : 0) + CLOCK_SLACK_MS;
     if (left_ms < SERVICE_WAIT_MS_MAX && now + left_ms * MILLISECOND < c->until_ns)
         c->until_ns = now + left_ms * MILLISECOND;

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/encode.h"
 #include "base/memory.h"
 #include "format/travel/content.h"
@@ -230,14 +231,6 @@ check_leases(const struct plan *p, t4_report *report, struct error *error)
     return T4_OK;
 }
 
-static int
-compare_kinds(const void *left, const void *right)
-{
-    uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
-
-    return (a > b) - (a < b);
-}
-
 /* An apply is one revision, so it cannot write objects in turn as parts.c does. */
 static t4_status
 check_kinds(const struct plan *p, t4_report *report, struct error *error)
@@ -250,7 +243,7 @@ check_kinds(const struct plan *p, t4_report *report, struct error *error)
     for (size_t i = 0; i < n; i++)
         if (item[i].is_written && item[i].turn.is_object)
             kinds[m++] = item[i].turn.kind;
-    qsort(kinds, m, sizeof *kinds, compare_kinds);
+    qsort(kinds, m, sizeof *kinds, u64_order);
     for (size_t i = 1; i < m; i++)
         repeats |= kinds[i] == kinds[i - 1];
     mem_free(kinds);

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "base/memory.h"
-#include "data/branch/fork.h"
+#include "data/branch/branch.h"
 #include "data/branch/outside.h"
 #include "node/settle.h"
 #include "plugin/object/place.h"
@@ -112,8 +112,7 @@ travel_branches(const struct travel_context *c, const struct travel_request *q,
                               is_in_fleet(c) && c->host->is_hosted ? add_branch_of_tenant
                                                                    : add_branch,
                               report, error);
-    if (named != NULL)
-        object_close(named);
+    object_close(named);
     if (status == T4_OK && c->host != NULL)
         c->host->listed(c->host->branches.arg, report, q->only_branch == NULL);
     if (status != T4_E_NOTFOUND || !is_main || (c->node == NULL && c->wal_dir == NULL))
@@ -284,7 +283,7 @@ travel_fork(const struct travel_context *c, const struct travel_request *q,
     if (c->node != NULL && (q->at.revision | q->at.time_ms | q->at.checkpoint) == 0)
         node_checkpoint(c->node, COPIED_LOG_MAX, CHECKPOINT_WAIT_NS);
     if (status == T4_OK)
-        status = branch_fork_served(&o, &fork, stored, add_branch, report, error);
+        status = branch_fork(&o, &fork, stored, add_branch, report, error);
     /* Tenants and the users of a branch do not learn the URL of the server's store. */
     if (status == T4_OK && q->is_outside && (c->host == NULL || !c->host->is_hosted))
         travel_branch_of(report->branches[0])->parent_store =
@@ -334,15 +333,14 @@ hold_if_built_in(const struct travel_context *c, const char *name,
 }
 
 t4_status
-travel_unfork(const struct travel_context *c, const struct travel_request *q,
-              t4_report *report, struct error *error)
+travel_unfork(const struct travel_context *c, const struct travel_request *q, t4_report *,
+              struct error *error)
 {
     struct branch_options o = travel_branch_options(c);
     struct branch_unfork unfork = {
         .name = name_of(q), .force = q->force, .keep_branches = q->keep_files};
     t4_status status = check_retirement(c, unfork.name, error);
 
-    (void)report;
     if (status == T4_OK)
         status = branch_unfork(&o, &unfork, error);
     if (status == T4_OK && c->host != NULL)

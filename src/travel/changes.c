@@ -8,7 +8,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
+#include "base/parse.h"
 #include "data/sort/sort.h"
 #include "travel/routine.h"
 #include "travel/steps.h"
@@ -34,20 +36,6 @@ struct finder {
     int64_t unfound; /* how many of them lack their values */
 };
 
-int
-changes_compare_revisions(const void *a, const void *b)
-{
-    int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
-
-    return (x > y) - (x < y);
-}
-
-static uint8_t
-folded(uint8_t c)
-{
-    return c >= 'A' && c <= 'Z' ? c + 'a' - 'A' : c;
-}
-
 static bool
 contains(struct t4_slice key, const char *text)
 {
@@ -56,8 +44,8 @@ contains(struct t4_slice key, const char *text)
     for (size_t i = 0; i + n <= key.len; i++) {
         size_t k = 0;
 
-        while (k < n &&
-               folded(((const uint8_t *)key.data)[i + k]) == folded((uint8_t)text[k]))
+        while (k < n && ascii_lower(((const uint8_t *)key.data)[i + k]) ==
+                            ascii_lower((uint8_t)text[k]))
             k++;
         if (k == n)
             return true;
@@ -172,11 +160,10 @@ read_selected(struct past_scan *scan, const struct entry *e, struct byte_reader 
 }
 
 static bool
-refuse_restore(struct past_scan *scan, const struct entry *e, int64_t restored)
+refuse_restore(struct past_scan *scan, const struct entry *e, int64_t)
 {
     struct finder *f = container_of(scan, struct finder, scan);
 
-    (void)restored;
     if (!changes_selects_entry(f->search->request, e))
         return true;
     error_set(f->error, T4_E_INVALID, "revision %" PRId64 " restored the whole database",
@@ -316,8 +303,7 @@ changes_find(struct change_search *s, struct error *error)
     ASSERT(!s->is_exhaustive || !q->oldest_first);
     buffer_append(&revisions, q->revisions, q->n_revisions * sizeof *q->revisions);
     if (q->n_revisions > 1)
-        qsort(revisions.data, q->n_revisions, sizeof *q->revisions,
-              changes_compare_revisions);
+        qsort(revisions.data, q->n_revisions, sizeof *q->revisions, i64_order);
     f.scan.revisions = (const void *)revisions.data;
     status = scan_period(&f);
     s->report->bytes_read += (int64_t)f.past.bytes_read;

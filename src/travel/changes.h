@@ -41,6 +41,5 @@ t4_status changes_find(struct change_search *s, struct error *error);
 bool changes_selects_key(const struct travel_request *q, const struct mutation *m);
 bool changes_selects_entry(const struct travel_request *q, const struct entry *e);
 bool changes_is_merge(const struct entry *e);
-int changes_compare_revisions(const void *a, const void *b); /* of int64_t */
 
 #endif

@@ -58,14 +58,8 @@ struct survey {
     struct key_group rest; /* has the keys for which we had no room */
     uint64_t seed, calls;
     struct buffer id;
-    int64_t began_ms, examined_bytes;
+    int64_t examined_bytes;
 };
-
-static struct t4_slice
-shortened(struct t4_slice name)
-{
-    return slice_of(name.data, name.len < NAME_BYTES ? name.len : NAME_BYTES);
-}
 
 /* --- groups ------------------------------------------------------------------------- */
 
@@ -96,9 +90,10 @@ write_id(const struct survey *s, struct t4_slice key, unsigned by, struct buffer
     if (name.flags & T4_NAME_IS_NAMESPACE && !(by & BY_KIND))
         name.name_space = name.name;
     buffer_append_u8(out, is_named);
-    buffer_append_counted(out, by & BY_KIND ? shortened(name.kind) : none);
-    buffer_append_counted(out, by & BY_KIND ? shortened(name.group) : none);
-    buffer_append_counted(out, by & BY_NAMESPACE ? shortened(name.name_space) : none);
+    buffer_append_counted(out, by & BY_KIND ? slice_cut(name.kind, NAME_BYTES) : none);
+    buffer_append_counted(out, by & BY_KIND ? slice_cut(name.group, NAME_BYTES) : none);
+    buffer_append_counted(out, by & BY_NAMESPACE ? slice_cut(name.name_space, NAME_BYTES)
+                                                 : none);
     buffer_append_counted(out, is_named ? none : prefix_of(s, key));
 }
 
@@ -177,7 +172,7 @@ cast(struct vote *v, struct t4_slice name)
 {
     int unused = -1;
 
-    name = shortened(name);
+    name = slice_cut(name, NAME_BYTES);
     v->total++;
     for (int i = 0; i < CANDIDATES; i++) {
         if (v->count[i] == 0) {
@@ -188,7 +183,7 @@ cast(struct vote *v, struct t4_slice name)
         }
     }
     if (unused >= 0) {
-        key_assign(&v->name[unused], name);
+        buffer_assign(&v->name[unused], name);
         v->count[unused] = 1;
     }
     for (int i = 0; unused < 0 && i < CANDIDATES; i++)
@@ -445,7 +440,7 @@ travel_contents(const struct travel_context *c, const struct travel_request *req
                        .request = &q,
                        .selection = q.selection,
                        .prefix_length = prefix_length_of(&q)};
-    int64_t now = (int64_t)(c->env->wall_ns(c->env->state) / 1000000);
+    int64_t now = (int64_t)env_wall_ms(c->env);
     enum etcd_error failure;
     t4_status status;
 

@@ -328,8 +328,7 @@ travel_stored_index(const struct travel_context *c, const char *name,
 void
 travel_close(struct past_database *d)
 {
-    if (d->log != NULL)
-        objectlog_close(d->log);
+    objectlog_close(d->log);
     if (d->store != NULL)
         object_close(d->store);
     *d = (struct past_database){0};
@@ -478,8 +477,7 @@ travel_release(struct travel_leader *l)
     if (l->directory != NULL)
         temporary_remove(l->env, l->directory);
     mem_free(l->directory);
-    if (l->node_store != NULL)
-        object_close(l->node_store);
+    object_close(l->node_store);
     if (l->store != NULL)
         object_close(l->store);
     condition_destroy(&l->changed);

@@ -8,7 +8,6 @@
  */
 #include <inttypes.h>
 
-#include "base/memory.h"
 #include "travel/travel_int.h"
 
 #define SKIPS_MAX 8u

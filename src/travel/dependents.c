@@ -9,6 +9,7 @@
  */
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/memory.h"
 #include "travel/travel_int.h"
@@ -291,14 +292,6 @@ mark_origins(struct cascade *s)
     return found;
 }
 
-static int
-compare_links(const void *left, const void *right)
-{
-    const struct tie *a = left, *b = right;
-
-    return (a->name > b->name) - (a->name < b->name);
-}
-
 static struct tie *
 name_of(const struct cascade *s, const struct removal *x, size_t i)
 {
@@ -313,7 +306,7 @@ follow_name(struct cascade *s, const struct tie *name, bool supports,
     const struct tie *needs = (const void *)s->needs.data;
     const struct tie *end = needs + s->needs.len / sizeof *needs;
     const struct tie *l =
-        bsearch(name, needs, (size_t)(end - needs), sizeof *l, compare_links);
+        bsearch(name, needs, (size_t)(end - needs), sizeof *l, u64_order);
 
     while (l != NULL && l > needs && l[-1].name == name->name)
         l--;
@@ -504,7 +497,7 @@ trace_cascade(struct cascade *s, t4_report *report, struct error *error)
         return T4_E_NOTFOUND;
     if (s->needs.len > 0)
         qsort(s->needs.data, s->needs.len / sizeof(struct tie), sizeof(struct tie),
-              compare_links);
+              u64_order);
     if (spread(s, false))
         status = read_versions(s, note_old_value, error);
     if (status == T4_OK && (status = read_present(s, error)) == T4_OK) {

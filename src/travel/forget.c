@@ -7,7 +7,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/env/when.h"
 #include "base/memory.h"
@@ -190,13 +189,12 @@ struct known_servers {
 };
 
 static t4_status
-note_reporter(void *arg, struct t4_slice key, const struct t4_object_info *info)
+note_reporter(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct known_servers *s = arg;
     uint64_t id = 0;
     bool is_known = !forgotten_key_parse(key, &id) || id == FORGOTTEN_STORE;
 
-    (void)info;
     for (uint32_t i = 0; i < s->n; i++)
         is_known |= s->at[i].id == id;
     if (!is_known && s->n < REPORTS_MAX)
@@ -464,8 +462,7 @@ static t4_status
 store_request(const struct travel_context *c, struct objectlog *log, struct forgetting *f,
               struct error *error)
 {
-    uint64_t now_ms = c->env->wall_ns(c->env->state) / MILLISECOND,
-             until_ns = env_now_ns(c->env) + STORE_WAIT_NS;
+    uint64_t now_ms = env_wall_ms(c->env), until_ns = env_now_ns(c->env) + STORE_WAIT_NS;
     const struct forgetting *stored = &objectlog_manifest(log)->forgetting;
     struct node_status s;
 

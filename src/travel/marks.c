@@ -35,11 +35,10 @@ each_mark(const struct travel_context *c, const struct past_database *d, mark_fn
 }
 
 static void
-add_mark(void *report, struct t4_slice key, const struct mark *m)
+add_mark(void *report, struct t4_slice, const struct mark *m)
 {
     t4_period *p = travel_add_period(report);
 
-    (void)key;
     p->kind = T4_PERIOD_MARK;
     p->first = p->last = (t4_moment){m->revision, (int64_t)m->time_ms, 0};
     p->text = (const char *)owned_copy(owned_of(report), m->text).data;
@@ -76,11 +75,10 @@ struct search {
 
 /* Any user may add a mark.  That must not redirect another user's restore. */
 static void
-match_label(void *arg, struct t4_slice key, const struct mark *m)
+match_label(void *arg, struct t4_slice, const struct mark *m)
 {
     struct search *s = arg;
 
-    (void)key;
     if (!slice_equal(m->text, s->label))
         return;
     if (s->only_own && m->user.len > 0 && !slice_equal(m->user, s->caller)) {
@@ -90,8 +88,7 @@ match_label(void *arg, struct t4_slice key, const struct mark *m)
     s->is_ambiguous |= !s->only_own && s->newest.revision > 0 &&
                        !slice_equal(m->user, buffer_slice(&s->user));
     s->newest = (t4_moment){m->revision, (int64_t)m->time_ms, 0};
-    buffer_clear(&s->user);
-    buffer_append_slice(&s->user, m->user);
+    buffer_assign(&s->user, m->user);
 }
 
 static bool
@@ -115,7 +112,7 @@ find_label(const struct travel_context *c, const char *database, const char *lab
 {
     bool is_explicit = slice_has_prefix(slice_str(label), slice_str(WHEN_MARK_PREFIX));
     uint64_t ms = 0;
-    bool is_age = when_parse_age(label, c->env->wall_ns(c->env->state) / 1000000, &ms);
+    bool is_age = when_parse_age(label, env_wall_ms(c->env), &ms);
     /* Without the prefix it may be a time, which somebody has made a label of. */
     struct search s = {
         .label = slice_str(is_explicit ? label + strlen(WHEN_MARK_PREFIX) : label),

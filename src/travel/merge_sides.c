@@ -88,8 +88,7 @@ read_record_of_fork(struct merge *m, struct merge_side *s, int64_t *revision,
         status = past_open(&m->past, &o, &view, error);
     if (status == T4_OK && (status = past_get(view, o.key, &kv, error)) == T4_OK) {
         *revision = first.revision;
-        buffer_clear(&s->stored);
-        buffer_append_slice(&s->stored, kv.value);
+        buffer_assign(&s->stored, kv.value);
         if (!merge_record_decode(buffer_slice(&s->stored), &s->record))
             status =
                 error_set(error, T4_E_CORRUPT, "the record of merges in %s is damaged",

@@ -18,12 +18,10 @@ struct search {
 };
 
 static bool
-look_for_merge(struct past_scan *scan, const struct entry *e,
-               struct byte_reader *mutations)
+look_for_merge(struct past_scan *scan, const struct entry *e, struct byte_reader *)
 {
     struct search *s = container_of(scan, struct search, scan);
 
-    (void)mutations;
     s->found = e->origin.via == VIA_NONE || changes_is_merge(e);
     return !s->found;
 }

@@ -12,10 +12,10 @@
  */
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/env/timer.h"
 #include "base/memory.h"
 #include "base/units.h"
-#include "travel/changes.h"
 #include "travel/routine.h"
 
 #define LISTS_MAX 8u
@@ -316,22 +316,6 @@ is_before_page(const struct travel_request *q, const t4_report *r, size_t i)
                       : revision_of(q, r, i) > position_of(q);
 }
 
-static size_t
-find_page(const struct list *l, const struct travel_request *q)
-{
-    size_t low = 0, high = l->n;
-
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-
-        if (is_before_page(q, l->batch, middle))
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
-}
-
 /* A batch knows the routine changes between two items only as a whole. */
 static bool
 follows_item(const struct travel_request *q, const t4_report *r, size_t i)
@@ -467,8 +451,7 @@ copy_item(struct travel_page *page, const t4_report *batch, size_t i)
 static int
 compare_origin(const void *revision, const void *transaction)
 {
-    return changes_compare_revisions(
-        revision, &(*(const t4_transaction *const *)transaction)->revision);
+    return i64_order(revision, &(*(const t4_transaction *const *)transaction)->revision);
 }
 
 /* False: the batch may lack some of them. */
@@ -483,7 +466,7 @@ copy_origins(const struct list *l, const struct travel_request *q, t4_report *re
         revision[i] = revision_of(q, report, i);
         has_all &= revision[i] == 0 || revision[i] > l->origins_after;
     }
-    qsort(revision, n, sizeof *revision, changes_compare_revisions);
+    qsort(revision, n, sizeof *revision, i64_order);
     for (size_t i = 0; has_all && l->batch->n_transactions > 0 && i < n; i++) {
         const t4_transaction **t =
             bsearch(&revision[i], l->batch->transactions, l->batch->n_transactions,
@@ -523,7 +506,8 @@ find_or_read(const struct travel_context *c, const struct travel_request *q,
              travel_fn *read, struct list *l, t4_report *report)
 {
     struct buffer history = {0};
-    size_t first = l->batch != NULL ? find_page(l, q) : 0;
+    size_t first =
+        l->batch != NULL ? partition_point(i, l->n, is_before_page(q, l->batch, i)) : 0;
     bool is_same;
 
     if (!describe_history(c, q->branch, &history) ||
@@ -594,7 +578,6 @@ travel_note_page(const struct travel_context *c, const struct travel_request *q,
     drop_batch(l);
     l->cost = (uint64_t)report->bytes_read;
     l->revision = position_of(q);
-    buffer_clear(&l->key);
-    buffer_append_slice(&l->key, q->key);
+    buffer_assign(&l->key, q->key);
     put_back(c->pages, l);
 }

@@ -548,13 +548,6 @@ settle(struct plan *p, struct target *t, struct error *error)
 
 /* --- through a node ----------------------------------------------------------------- */
 
-static int
-compare_items(const void *a, const void *b)
-{
-    return slice_compare(((const struct item *)a)->wanted.key,
-                         ((const struct item *)b)->wanted.key);
-}
-
 static void
 sort_items(struct plan *p)
 {
@@ -562,7 +555,7 @@ sort_items(struct plan *p)
     struct item *item = items(p, &n);
 
     if (n > 1)
-        qsort(item, n, sizeof *item, compare_items);
+        qsort(item, n, sizeof *item, slice_order);
 }
 
 struct item *
@@ -571,7 +564,7 @@ plan_find(const struct plan *p, struct t4_slice key)
     size_t n;
     struct item *all = items(p, &n);
 
-    return bsearch(&(struct item){.wanted.key = key}, all, n, sizeof *all, compare_items);
+    return bsearch(&(struct item){.wanted.key = key}, all, n, sizeof *all, slice_order);
 }
 
 /* Plans to undo the writes to the scan's key after `since`, unless it is planned already. */
@@ -589,7 +582,7 @@ undo_later_writes(struct plan *p, size_t planned, struct mvcc_scan *scan,
     if (status == T4_OK)
         item.wanted = past_kv(key, &v);
     if (written && (planned == 0 || bsearch(&item, p->items.data, planned, sizeof item,
-                                            compare_items) == NULL))
+                                            slice_order) == NULL))
         plan_add(p, &(t4_difference){.key = key, .after = past_existing(&item.wanted)});
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
@@ -702,10 +695,9 @@ plan_take_response(struct node_request *r, struct buffer *copy)
     struct response_header header = {0};
 
     buffer_clear(copy);
-    chain_copy(&r->response, buffer_reserve(copy, r->response.length + 1));
-    copy->len = r->response.length;
+    chain_flatten(&r->response, copy);
     chain_free(&r->response);
-    wire_read_header(field_of(buffer_slice(copy), PB_HEADER).bytes, &header);
+    wire_read_header(wire_find_field(buffer_slice(copy), PB_HEADER).bytes, &header);
     return header.revision;
 }
 
@@ -909,14 +901,14 @@ plan_submit_unseen(struct plan *p, struct buffer *response, struct error *error)
 static t4_status
 check_dry_run(struct t4_slice response, struct error *error)
 {
-    struct wire_field f = field_of(response, PB_CALL_RESPONSE_FAILURE);
+    struct wire_field f = wire_find_field(response, PB_CALL_RESPONSE_FAILURE);
 
     if (f.number == 0)
         return T4_OK;
     error_set(error, T4_E_REFUSED, "%.*s",
-              SLICE_ARGS(field_of(f.bytes, PB_FAILURE_MESSAGE).bytes));
-    return error_cause(error,
-                       failure_cause_named(field_of(f.bytes, PB_FAILURE_CAUSE).bytes));
+              SLICE_ARGS(wire_find_field(f.bytes, PB_FAILURE_MESSAGE).bytes));
+    return error_cause(
+        error, failure_cause_named(wire_find_field(f.bytes, PB_FAILURE_CAUSE).bytes));
 }
 
 static t4_status

@@ -129,18 +129,6 @@ plan_stays_untried(const struct plan *p)
                                    (plan_is_one_of_many(p) && !p->triggers.is_unseen));
 }
 
-static inline struct wire_field
-field_of(struct t4_slice message, uint32_t number)
-{
-    struct byte_reader r = reader_of(message);
-    struct wire_field f;
-
-    while (wire_next_field(&r, &f))
-        if (f.number == number)
-            return f;
-    return (struct wire_field){.bytes = slice_of("", 0)};
-}
-
 /* --- plan.c ------------------------------------------------------------------------- */
 
 /* Does the request want such a change? */

@@ -6,7 +6,6 @@
 #include "travel/reversal.h"
 
 #include "base/memory.h"
-#include "base/units.h"
 #include "data/sort/sort.h"
 
 /* While the changes are added up, each t4_kv owns its value. */
@@ -336,7 +335,7 @@ reversal_plan(struct reversal *r, struct error *error)
 {
     const struct travel_context *c = r->steps->context;
     struct merging m = {c->node_options->formats, r->steps->request,
-                        (int64_t)(c->env->wall_ns(c->env->state) / MILLISECOND)};
+                        (int64_t)env_wall_ms(c->env)};
     struct past_view_options o = past_span_lookups(&r->span, r->steps->database);
     struct past past = travel_past(c);
     struct past_view *view;

@@ -6,6 +6,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/encode.h"
+#include "base/parse.h"
 #include "travel/plan_int.h"
 
 #define WARNINGS_MAX 1000u
@@ -121,16 +122,6 @@ travel_warn_if_terminating(const struct travel_context *c, struct travel_turn tu
                             "restore --in-place --namespace brings back all of it");
 }
 
-static bool
-is_accepted(const char *list, struct t4_slice name)
-{
-    for (const char *p = list; p != NULL && *p != '\0';
-         p += strcspn(p, ","), p += *p == ',')
-        if (slice_equal(slice_of(p, strcspn(p, ",")), name))
-            return true;
-    return false;
-}
-
 /* The first warning with each name is always listed. */
 static void
 note_danger(void *arg, struct t4_slice key, const char *word, const char *text)
@@ -140,7 +131,7 @@ note_danger(void *arg, struct t4_slice key, const char *word, const char *text)
     size_t n = strspn(word, "abcdefghijklmnopqrstuvwxyz-");
     struct t4_slice name =
         n > 0 && n <= DANGER_BYTES ? slice_of(word, n) : slice_str("other");
-    bool is_new = !is_accepted(r->accept, name) && report->n_dangers < DANGERS_MAX;
+    bool is_new = !value_list_has(r->accept, name) && report->n_dangers < DANGERS_MAX;
     t4_warning *w;
 
     for (size_t i = 0; i < report->n_warnings && r->is_partial; i++)

@@ -9,6 +9,7 @@
  */
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/memory.h"
 #include "travel/changes.h"
@@ -60,7 +61,7 @@ static int
 compare_writes(const void *a, const void *b)
 {
     const struct past_write *x = a, *y = b;
-    int order = changes_compare_revisions(&y->revision, &x->revision);
+    int order = i64_order(&y->revision, &x->revision);
 
     return order != 0 ? order : slice_compare(x->key, y->key);
 }
@@ -76,7 +77,7 @@ static int
 compare_passed(const void *a, const void *b)
 {
     const struct passed *x = a, *y = b;
-    int order = changes_compare_revisions(&y->revision, &x->revision);
+    int order = i64_order(&y->revision, &x->revision);
 
     return order != 0 ? order : (x->key > y->key) - (x->key < y->key);
 }
@@ -195,12 +196,11 @@ sort_filtered(struct filtered *f)
 
 static t4_status
 note_filtered(struct change_search *s, const t4_difference *d, uint32_t verdict,
-              struct error *error)
+              struct error *)
 {
     struct filtered *f = container_of(s, struct filtered, search);
     struct passed w = passed_of(d->key, d->revision);
 
-    (void)error;
     if (verdict != T4_MATCH_YES)
         return T4_OK;
     buffer_append(&f->writes, &w, sizeof w);
@@ -253,8 +253,7 @@ scan(struct reading *g, const char *name, struct buffer *revisions, bool folds)
     s->revisions = (const void *)revisions->data;
     s->n_revisions = revisions->len / sizeof *s->revisions;
     if (s->n_revisions > 1)
-        qsort(revisions->data, s->n_revisions, sizeof *s->revisions,
-              changes_compare_revisions);
+        qsort(revisions->data, s->n_revisions, sizeof *s->revisions, i64_order);
     if (folds)
         g->routine = routine_new(g->context->node_options->formats, &g->past);
     if (folds && !g->request->deleted_only) { /* only puts depend on earlier writes */
@@ -617,7 +616,7 @@ compare_transactions(const void *a, const void *b)
 {
     const t4_transaction *const *x = a, *const *y = b;
 
-    return changes_compare_revisions(&(*x)->revision, &(*y)->revision);
+    return i64_order(&(*x)->revision, &(*y)->revision);
 }
 
 /* Looks only at the listed keys, because the caller may not be allowed to read others. */

@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/units.h"
 
 /* A lease is renewed once in as many ticks as it has seconds to live. */
@@ -19,23 +20,13 @@ leases_of(const struct revival *r, size_t *n)
     return *n > 0 ? (struct ended_lease *)(void *)r->leases.data : NULL;
 }
 
-int
-revival_compare(const void *a, const void *b)
-{
-    uint64_t x = (uint64_t)((const struct ended_lease *)a)->id,
-             y = (uint64_t)((const struct ended_lease *)b)->id;
-
-    return (x > y) - (x < y);
-}
-
 struct ended_lease *
 revival_find(const struct revival *r, int64_t id)
 {
     size_t n;
     struct ended_lease *l = leases_of(r, &n);
 
-    return n > 0 ? bsearch(&(struct ended_lease){.id = id}, l, n, sizeof *l,
-                           revival_compare)
+    return n > 0 ? bsearch(&(struct ended_lease){.id = id}, l, n, sizeof *l, u64_order)
                  : NULL;
 }
 

@@ -20,7 +20,7 @@ struct ended_lease {
 
 /* Start with zeros.  The functions that return nothing accept NULL. */
 struct revival {
-    struct buffer leases; /* an array, in the order of revival_compare() */
+    struct buffer leases; /* an array, in the order of their ids, unsigned */
     /* If only some keys come back, the old holder must not believe that it has them all. */
     bool needs_new_ids;
 
@@ -32,7 +32,6 @@ struct revival {
     bool must_stop; /* [lock] */
 };
 
-int revival_compare(const void *a, const void *b);
 /* NULL: the change has not ended that lease, or r is NULL. */
 struct ended_lease *revival_find(const struct revival *r, int64_t id);
 /* Begins a comparison, in which no lease is needed yet. */

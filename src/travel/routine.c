@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/hash_table.h"
 #include "base/memory.h"
 
@@ -513,18 +514,11 @@ void
 routine_report(const struct routine_groups *g, size_t first, size_t n, t4_report *report)
 {
     const struct note *note = (const void *)g->notes.data;
-    size_t notes = g->notes.len / sizeof *note, i = 0, used = 0;
+    size_t notes = g->notes.len / sizeof *note, used = 0;
+    size_t i = partition_point(k, notes, note[k].item < first);
     struct routine_counts counts = {};
     t4_tally tally[ROUTINE_GROUPS];
 
-    for (size_t high = notes; i < high;) {
-        size_t middle = i + (high - i) / 2;
-
-        if (note[middle].item < first)
-            i = middle + 1;
-        else
-            high = middle;
-    }
     for (; i < notes && note[i].item < first + n + !report->more; i++) {
         counts.of[note[i].group] += note[i].count;
         report->routine += note[i].count;

@@ -59,8 +59,9 @@ has_wanted_effect(const struct item *item)
 {
     return has_effect(item) &&
            (item->wanted.version > 0) ==
-               (field_of(item->effect, PB_EFFECT_DELETED).v == 0) &&
-           slice_equal(item->wanted.value, field_of(item->effect, PB_EFFECT_VALUE).bytes);
+               (wire_find_field(item->effect, PB_EFFECT_DELETED).v == 0) &&
+           slice_equal(item->wanted.value,
+                       wire_find_field(item->effect, PB_EFFECT_VALUE).bytes);
 }
 
 /* A key that expires is deleted or kept in any case.  That says nothing about a later write to it. */
@@ -69,14 +70,15 @@ is_own_expiry(const struct plan *p, const struct item *item)
 {
     return bsearch(&item->wanted.key, p->expiry.tried, p->expiry.n_tried,
                    sizeof *p->expiry.tried, slice_order) != NULL &&
-           (field_of(item->effect, PB_EFFECT_DELETED).v != 0 ||
-            slice_equal(item->base.value, field_of(item->effect, PB_EFFECT_VALUE).bytes));
+           (wire_find_field(item->effect, PB_EFFECT_DELETED).v != 0 ||
+            slice_equal(item->base.value,
+                        wire_find_field(item->effect, PB_EFFECT_VALUE).bytes));
 }
 
 static void
 note_effect(struct probes *s, struct t4_slice effect)
 {
-    struct t4_slice key = field_of(effect, PB_EFFECT_KEY).bytes;
+    struct t4_slice key = wire_find_field(effect, PB_EFFECT_KEY).bytes;
     struct item *item = plan_find(s->plan, key);
     struct plan_step *step = s->plan->step;
 
@@ -192,7 +194,7 @@ static t4_status
 probe_refusal(struct probes *s, struct error *error)
 {
     struct t4_slice message = buffer_slice(&s->response);
-    struct t4_slice failure = field_of(message, PB_CALL_RESPONSE_FAILURE).bytes;
+    struct t4_slice failure = wire_find_field(message, PB_CALL_RESPONSE_FAILURE).bytes;
     struct byte_reader r = reader_of(message);
     size_t n, had = s->left_out;
     struct item *item = items(s->plan, &n), *fired;
@@ -205,13 +207,14 @@ probe_refusal(struct probes *s, struct error *error)
         error_set(&refusal, T4_E_REFUSED, "a trigger or a quota refused the undo");
     else
         error_set(&refusal, T4_E_REFUSED, "%.*s",
-                  SLICE_ARGS(field_of(failure, PB_FAILURE_MESSAGE).bytes));
+                  SLICE_ARGS(wire_find_field(failure, PB_FAILURE_MESSAGE).bytes));
     for (size_t i = 0; i < n; i++)
         item[i].is_held_back = true;
     while (wire_next_field(&r, &f))
         if (f.number == PB_CALL_RESPONSE_STEPS &&
-            field_of(f.bytes, PB_STEP_DEPTH).v == 1 &&
-            (fired = plan_find(s->plan, field_of(f.bytes, PB_STEP_KEY).bytes)) != NULL)
+            wire_find_field(f.bytes, PB_STEP_DEPTH).v == 1 &&
+            (fired = plan_find(s->plan, wire_find_field(f.bytes, PB_STEP_KEY).bytes)) !=
+                NULL)
             fired->is_held_back = false;
     status = probe(s, error);
     if (status == T4_OK && s->left_out == had) {
@@ -247,11 +250,11 @@ may_have_overwritten(const struct probes *s)
     while (wire_next_field(&r, &f))
         if (f.number == PB_CALL_RESPONSE_STEPS) {
             steps++;
-            if (field_of(f.bytes, PB_STEP_LOG_ONLY).v == 0)
-                writes += field_of(f.bytes, PB_STEP_WRITES).v;
+            if (wire_find_field(f.bytes, PB_STEP_LOG_ONLY).v == 0)
+                writes += wire_find_field(f.bytes, PB_STEP_WRITES).v;
         } else if (f.number == PB_CALL_RESPONSE_EFFECTS) {
             const struct item *item =
-                plan_find(s->plan, field_of(f.bytes, PB_EFFECT_KEY).bytes);
+                plan_find(s->plan, wire_find_field(f.bytes, PB_EFFECT_KEY).bytes);
 
             other_keys += item == NULL || !item->is_written;
         }
@@ -309,7 +312,7 @@ probe_round(struct probes *s, struct error *error)
     if (status != T4_OK)
         return status;
     if (had == 0 &&
-        field_of(buffer_slice(&s->response), PB_CALL_RESPONSE_STEPS).number == 0)
+        wire_find_field(buffer_slice(&s->response), PB_CALL_RESPONSE_STEPS).number == 0)
         return T4_DONE;
     if (s->is_refused)
         return probe_refusal(s, error);
@@ -401,10 +404,10 @@ may_lack_effects(const struct probes *s)
     while (wire_next_field(&r, &f))
         if (f.number == PB_CALL_RESPONSE_STEPS &&
             (++steps == STEPS_LISTED ||
-             (field_of(f.bytes, PB_STEP_LOG_ONLY).v == 0 &&
-              slice_has_prefix(field_of(f.bytes, PB_STEP_EVENT).bytes,
+             (wire_find_field(f.bytes, PB_STEP_LOG_ONLY).v == 0 &&
+              slice_has_prefix(wire_find_field(f.bytes, PB_STEP_EVENT).bytes,
                                slice_str("after")) &&
-              slice_equal(field_of(f.bytes, PB_STEP_OUTCOME).bytes,
+              slice_equal(wire_find_field(f.bytes, PB_STEP_OUTCOME).bytes,
                           slice_str("refused")))))
             return true;
     return s->is_refused;

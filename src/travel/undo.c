@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/lease/lease.h"
 #include "travel/changes.h"
@@ -390,7 +391,7 @@ look_up_leases(struct undo *u, struct past *past, struct error *error)
     struct past_view *view;
     t4_status status = past_open(past, &o, &view, error);
 
-    qsort(lease, n, sizeof *lease, revival_compare);
+    qsort(lease, n, sizeof *lease, u64_order);
     for (size_t i = 0; i < n && status == T4_OK; i++) {
         uint8_t key[LEASE_KEY_BYTES];
         int64_t remaining;
@@ -420,8 +421,7 @@ find_ended_leases(struct undo *u, struct error *error)
     u->scan = (struct past_scan){.revisions = (const void *)u->leased.data,
                                  .n_revisions = u->leased.len / sizeof(int64_t),
                                  .entry = note_ended_leases};
-    qsort(u->leased.data, u->scan.n_revisions, sizeof(int64_t),
-          changes_compare_revisions);
+    qsort(u->leased.data, u->scan.n_revisions, sizeof(int64_t), i64_order);
     status = past_scan(&past, &u->database, &u->scan, error);
     if (status == T4_OK && u->revival.leases.len > 0)
         status = look_up_leases(u, &past, error);

@@ -121,8 +121,7 @@ travel_verify(const struct travel_context *c, const struct travel_request *q,
     report->count = (int64_t)result.bad;
     report->objects = (int64_t)result.objects;
     report->bytes = (int64_t)result.bytes;
-    report->at = (t4_moment){result.last_revision,
-                             (int64_t)(c->env->wall_ns(c->env->state) / 1000000), 0};
+    report->at = (t4_moment){result.last_revision, (int64_t)env_wall_ms(c->env), 0};
     return status;
 }
 

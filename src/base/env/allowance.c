@@ -8,10 +8,10 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/env/allowance.h"
+#include "base/parse.h"
 
 #include <inttypes.h>
 #include <sched.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -72,17 +72,6 @@ look_at_group(const char *root, char *group, const char *file, const char *perio
     }
 }
 
-static bool
-is_listed(const char *list, const char *name)
-{
-    size_t n = strlen(name);
-
-    for (const char *at = list; (at = strstr(at, name)) != NULL; at += n)
-        if ((at == list || at[-1] == ',') && (at[n] == ',' || at[n] == '\0'))
-            return true;
-    return false;
-}
-
 /* Lines of "number:controllers:path"; version 2 has no controllers there. */
 static void
 look_at_groups(struct limit limit, uint64_t *least)
@@ -102,7 +91,8 @@ look_at_groups(struct limit limit, uint64_t *least)
         *group++ = '\0';
         if (controllers[1] == '\0')
             look_at_group("/sys/fs/cgroup", group, limit.file_v2, NULL, least);
-        else if (limit.file_v1 != NULL && is_listed(controllers + 1, limit.controller))
+        else if (limit.file_v1 != NULL &&
+                 value_list_has(controllers + 1, slice_str(limit.controller)))
             look_at_group(root, group, limit.file_v1, limit.period_v1, least);
     }
     fclose(f);

@@ -15,7 +15,6 @@
 #define ENV_DEFER_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Embedded in the object that it works on.  Several threads may run it at once. */

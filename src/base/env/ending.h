@@ -15,8 +15,6 @@
 #ifndef ENV_ENDING_H
 #define ENV_ENDING_H
 
-#include <stdbool.h>
-
 /*
  * Call it when the library is loaded, so that the program's own exit handlers, which may
  * close databases, run before ours.  Call it again before starting threads: the process

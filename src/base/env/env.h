@@ -16,7 +16,6 @@
 #ifndef ENV_ENV_H
 #define ENV_ENV_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -100,6 +99,24 @@ static inline uint64_t
 env_now_ns(const struct env *env)
 {
     return env->boot_ns(env->state);
+}
+
+/* Since 1970. */
+static inline uint64_t
+env_wall_ms(const struct env *env)
+{
+    return env->wall_ns(env->state) / 1000000;
+}
+
+/* Never 0. */
+static inline uint64_t
+env_random_id(const struct env *env)
+{
+    uint64_t id = 0;
+
+    while (id == 0)
+        env->random(env->state, &id, sizeof id);
+    return id;
 }
 
 /* The real boot_ns, for code whose clock no test replaces. */

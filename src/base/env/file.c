@@ -70,21 +70,78 @@ env_read_file(struct env *env, const char *dir, const char *name, size_t limit,
               struct buffer *out, struct error *error)
 {
     char *path = env_path(dir, name);
-    struct env_file *file = NULL;
     struct env_stat st;
     size_t got = 0;
     t4_status status = env->stat(env->state, path, &st, error);
 
     if (status == T4_OK)
         status = st.size <= limit
-                     ? env->open(env->state, path, ENV_READONLY, &file, error)
+                     ? env_read_start(env, path, buffer_reserve(out, st.size + 1),
+                                      st.size, &got, error)
                      : error_set(error, T4_E_CORRUPT, "the file %s is too large", path);
-    if (status == T4_OK) {
-        status = env->pread(env->state, file, buffer_reserve(out, st.size + 1), st.size,
-                            0, &got, error);
-        env->close(env->state, file);
-    }
     out->len += got;
     mem_free(path);
     return status;
+}
+
+t4_status
+env_read_start(struct env *env, const char *path, void *data, size_t n, size_t *got,
+               struct error *error)
+{
+    struct env_file *file;
+    t4_status status = env->open(env->state, path, ENV_READONLY, &file, error);
+
+    if (status == T4_OK) {
+        status = env->pread(env->state, file, data, n, 0, got, error);
+        env->close(env->state, file);
+    }
+    if (status != T4_OK)
+        *got = 0;
+    return status;
+}
+
+bool
+env_has_file(struct env *env, const char *dir, const char *name)
+{
+    char *path = env_path(dir, name);
+    bool has = env->stat(env->state, path, &(struct env_stat){}, nullptr) == T4_OK;
+
+    mem_free(path);
+    return has;
+}
+
+t4_status
+env_create_empty_file(struct env *env, const char *dir, const char *name, unsigned flags,
+                      struct error *error)
+{
+    char *path = env_path(dir, name);
+    struct env_file *file;
+    t4_status status = env->open(env->state, path, ENV_CREATE | flags, &file, error);
+
+    if (status == T4_OK)
+        env->close(env->state, file);
+    mem_free(path);
+    return status;
+}
+
+t4_status
+env_remove_file(struct env *env, const char *dir, const char *name, struct error *error)
+{
+    char *path = env_path(dir, name);
+    t4_status status = env->unlink(env->state, path, error);
+
+    mem_free(path);
+    return status;
+}
+
+void
+env_fill_text(void *text, const struct env_stat *, struct buffer *out)
+{
+    buffer_append_text(out, text);
+}
+
+void
+env_fill_slice(void *slice, const struct env_stat *, struct buffer *out)
+{
+    buffer_append_slice(out, *(const struct t4_slice *)slice);
 }

@@ -8,8 +8,6 @@
 #ifndef ENV_INODES_H
 #define ENV_INODES_H
 
-#include <stdbool.h>
-
 /* True if the folder's file system has free bytes, but no room for more files. */
 bool inodes_are_used_up(const char *folder);
 

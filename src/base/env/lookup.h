@@ -10,7 +10,6 @@
 #define ENV_LOOKUP_H
 
 #include <netdb.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LOOKUPS_MAX 256u /* at once, abandoned ones included; further ones fail */

@@ -10,7 +10,6 @@
 #ifndef ENV_PACE_H
 #define ENV_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Belongs to one thread.  Start with zeros. */

@@ -8,7 +8,6 @@
 #ifndef ENV_PAGES_H
 #define ENV_PAGES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* True if reading this byte would wait for the disk. */

@@ -9,7 +9,6 @@
 #ifndef BASE_ENV_PEER_H
 #define BASE_ENV_PEER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define PEER_HOST_BYTES 46 /* the longest IPv6 address */

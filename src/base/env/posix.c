@@ -89,14 +89,13 @@ open_patiently(const char *path, int mode)
 }
 
 static t4_status
-posix_open(void *state, const char *path, unsigned flags, struct env_file **out,
+posix_open(void *, const char *path, unsigned flags, struct env_file **out,
            struct error *error)
 {
     size_t n = strlen(path) + 1;
     struct env_file *f;
     int mode = O_CLOEXEC | O_NOCTTY, fd;
 
-    (void)state;
     mode |= flags & ENV_READONLY ? O_RDONLY : O_RDWR;
     if (flags & ENV_CREATE)
         mode |= O_CREAT;
@@ -116,18 +115,16 @@ posix_open(void *state, const char *path, unsigned flags, struct env_file **out,
 }
 
 static void
-posix_close(void *state, struct env_file *f)
+posix_close(void *, struct env_file *f)
 {
-    (void)state;
     close(f->fd); /* everything important was synced, so the result does not matter */
     mem_free(f);
 }
 
 static t4_status
-posix_pread(void *state, struct env_file *f, void *data, size_t n, uint64_t offset,
+posix_pread(void *, struct env_file *f, void *data, size_t n, uint64_t offset,
             size_t *got, struct error *error)
 {
-    (void)state;
     *got = 0;
     while (*got < n) {
         ssize_t r = pread(f->fd, (char *)data + *got, n - *got, (off_t)(offset + *got));
@@ -143,12 +140,11 @@ posix_pread(void *state, struct env_file *f, void *data, size_t n, uint64_t offs
 }
 
 static t4_status
-posix_pwrite(void *state, struct env_file *f, const void *data, size_t n, uint64_t offset,
+posix_pwrite(void *, struct env_file *f, const void *data, size_t n, uint64_t offset,
              struct error *error)
 {
     size_t done = 0;
 
-    (void)state;
     while (done < n) {
         ssize_t r =
             pwrite(f->fd, (const char *)data + done, n - done, (off_t)(offset + done));
@@ -175,25 +171,22 @@ sync_fd(int (*sync)(int), int fd, const char *path, struct error *error)
 }
 
 static t4_status
-posix_datasync(void *state, struct env_file *f, struct error *error)
+posix_datasync(void *, struct env_file *f, struct error *error)
 {
-    (void)state;
     return sync_fd(fdatasync, f->fd, f->path, error);
 }
 
 static t4_status
-posix_sync(void *state, struct env_file *f, struct error *error)
+posix_sync(void *, struct env_file *f, struct error *error)
 {
-    (void)state;
     return sync_fd(fsync, f->fd, f->path, error);
 }
 
 static t4_status
-posix_truncate(void *state, struct env_file *f, uint64_t size, struct error *error)
+posix_truncate(void *, struct env_file *f, uint64_t size, struct error *error)
 {
     int r;
 
-    (void)state;
     do
         r = ftruncate(f->fd, (off_t)size);
     while (r < 0 && errno == EINTR);
@@ -202,11 +195,10 @@ posix_truncate(void *state, struct env_file *f, uint64_t size, struct error *err
 }
 
 static t4_status
-posix_allocate(void *state, struct env_file *f, uint64_t size, struct error *error)
+posix_allocate(void *, struct env_file *f, uint64_t size, struct error *error)
 {
     int number;
 
-    (void)state;
     do /* glibc writes to every block if the file system cannot preallocate */
         number = posix_fallocate(f->fd, 0, (off_t)size);
     while (number == EINTR);
@@ -222,13 +214,12 @@ ns_of(int64_t seconds, int64_t ns)
 }
 
 static t4_status
-posix_stat(void *state, const char *path, struct env_stat *out, struct error *error)
+posix_stat(void *, const char *path, struct env_stat *out, struct error *error)
 {
     struct stat st;
     struct statvfs fs;
     struct statx more;
 
-    (void)state;
     if (stat(path, &st) != 0 || statvfs(path, &fs) != 0)
         return error_file(error, FILE_OP_READ, errno, "examine", path);
     *out = (struct env_stat){
@@ -248,11 +239,10 @@ posix_stat(void *state, const char *path, struct env_stat *out, struct error *er
 }
 
 static t4_status
-posix_lock(void *state, struct env_file *f, struct error *error)
+posix_lock(void *, struct env_file *f, struct error *error)
 {
     int r;
 
-    (void)state;
     do
         r = flock(f->fd, LOCK_EX | LOCK_NB);
     while (r < 0 && errno == EINTR);
@@ -264,29 +254,26 @@ posix_lock(void *state, struct env_file *f, struct error *error)
 }
 
 static t4_status
-posix_rename(void *state, const char *from, const char *to, struct error *error)
+posix_rename(void *, const char *from, const char *to, struct error *error)
 {
-    (void)state;
     return rename(from, to) == 0
                ? T4_OK
                : error_file(error, FILE_OP_WRITE, errno, "rename", from);
 }
 
 static t4_status
-posix_unlink(void *state, const char *path, struct error *error)
+posix_unlink(void *, const char *path, struct error *error)
 {
-    (void)state;
     return remove(path) == 0 ? T4_OK
                              : error_file(error, FILE_OP_WRITE, errno, "remove", path);
 }
 
 static t4_status
-posix_mkdir(void *state, const char *path, struct error *error)
+posix_mkdir(void *, const char *path, struct error *error)
 {
     struct stat st;
     int number;
 
-    (void)state;
     if (mkdir(path, 0700) == 0)
         return T4_OK;
     number = errno;
@@ -302,12 +289,11 @@ posix_mkdir(void *state, const char *path, struct error *error)
 }
 
 static t4_status
-posix_sync_dir(void *state, const char *path, struct error *error)
+posix_sync_dir(void *, const char *path, struct error *error)
 {
     int fd = open_patiently(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     t4_status status;
 
-    (void)state;
     if (fd < 0)
         return error_file(error, FILE_OP_OPEN, errno, "open directory", path);
     status = sync_fd(fsync, fd, path, error);
@@ -316,15 +302,14 @@ posix_sync_dir(void *state, const char *path, struct error *error)
 }
 
 static t4_status
-posix_list(void *state, const char *path, void (*fn)(void *arg, const char *name),
-           void *arg, struct error *error)
+posix_list(void *, const char *path, void (*fn)(void *arg, const char *name), void *arg,
+           struct error *error)
 {
     uint64_t waited_ns = 0;
     DIR *dir;
     struct dirent *e;
     int number;
 
-    (void)state;
     do
         dir = opendir(path);
     while (dir == NULL && shortage_wait_to_open(errno, &waited_ns));
@@ -340,12 +325,11 @@ posix_list(void *state, const char *path, void (*fn)(void *arg, const char *name
 }
 
 static t4_status
-posix_free_space(void *state, const char *path, uint64_t *bytes, struct error *error)
+posix_free_space(void *, const char *path, uint64_t *bytes, struct error *error)
 {
     struct statvfs st;
     int r;
 
-    (void)state;
     do
         r = statvfs(path, &st);
     while (r < 0 && errno == EINTR);
@@ -377,26 +361,23 @@ coarse_now_ns(void)
 }
 
 static uint64_t
-posix_wall_ns(void *state)
+posix_wall_ns(void *)
 {
-    (void)state;
     return now(CLOCK_REALTIME);
 }
 
 static uint64_t
-posix_boot_ns(void *state)
+posix_boot_ns(void *)
 {
-    (void)state;
     return now(CLOCK_BOOTTIME);
 }
 
 /* Identities depend on random numbers, so without them the process must not continue. */
 static void
-posix_random(void *state, void *buffer, size_t n)
+posix_random(void *, void *buffer, size_t n)
 {
     size_t done = 0;
 
-    (void)state;
     while (done < n) {
         ssize_t r = getrandom((char *)buffer + done, n - done, 0);
 

@@ -98,7 +98,7 @@ task_step(struct task *t, const char *step, enum task_unit unit, uint64_t total)
 void
 task_advance(struct task *t, enum task_unit unit, uint64_t n)
 {
-    char text[TASK_TEXT_BYTES], seconds[24];
+    char text[TASK_TEXT_BYTES];
     uint64_t now;
     bool is_due;
 
@@ -118,9 +118,8 @@ task_advance(struct task *t, enum task_unit unit, uint64_t n)
     mutex_unlock(&t->list->lock);
     if (!is_due)
         return;
-    snprintf(seconds, sizeof seconds, "%" PRIu64, (now - t->view.began_ns) / SECOND);
-    LOG_INFO("still working", "task", t->view.name, "step", text, "seconds", seconds,
-             NULL);
+    LOG_INFO("still working", "task", t->view.name, "step", text, "seconds",
+             log_u64((now - t->view.began_ns) / SECOND).text, NULL);
 }
 
 const char *

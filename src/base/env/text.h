@@ -13,7 +13,6 @@
 #ifndef ENV_TEXT_H
 #define ENV_TEXT_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "base/buffer.h"

@@ -12,7 +12,6 @@
 #ifndef ENV_TIMER_H
 #define ENV_TIMER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

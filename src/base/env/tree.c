@@ -9,11 +9,8 @@
 #include <stdio.h>
 
 static int
-remove_one(const char *path, const struct stat *st, int kind, struct FTW *walk)
+remove_one(const char *path, const struct stat *, int, struct FTW *)
 {
-    (void)st;
-    (void)kind;
-    (void)walk;
     return remove(path);
 }
 

@@ -16,8 +16,6 @@
 #ifndef USAGE_BUDGET_H
 #define USAGE_BUDGET_H
 
-#include <stdbool.h>
-#include <stddef.h>
 #include <stdint.h>
 
 struct usage_account;

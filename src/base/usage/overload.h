@@ -13,8 +13,6 @@
 #ifndef USAGE_OVERLOAD_H
 #define USAGE_OVERLOAD_H
 
-#include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/units.h"

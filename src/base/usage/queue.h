@@ -12,7 +12,6 @@
 #ifndef USAGE_QUEUE_H
 #define USAGE_QUEUE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

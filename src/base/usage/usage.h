@@ -13,7 +13,6 @@
 #ifndef USAGE_USAGE_H
 #define USAGE_USAGE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

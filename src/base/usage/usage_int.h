@@ -6,8 +6,6 @@
 #ifndef USAGE_USAGE_INT_H
 #define USAGE_USAGE_INT_H
 
-#include <stdatomic.h>
-
 #include "base/env/thread.h"
 #include "base/hash_table.h"
 #include "base/usage/guests.h"

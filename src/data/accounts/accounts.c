@@ -8,6 +8,7 @@
 
 #include <stdatomic.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/memory.h"
 #include "data/accounts/inherit.h"
@@ -81,17 +82,7 @@ account_unref(struct account *account)
 static size_t
 table_seek(const struct table *t, struct t4_slice name)
 {
-    size_t low = 0, high = t->n;
-
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-
-        if (slice_compare(t->row[middle].account->name, name) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return partition_point(i, t->n, slice_compare(t->row[i].account->name, name) < 0);
 }
 
 static size_t
@@ -494,17 +485,8 @@ auth_range_is_valid(const struct auth_permission *p)
 static size_t
 seek_permission(const struct auth_role *role, struct t4_slice key)
 {
-    size_t low = 0, high = role->n_permissions;
-
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-
-        if (slice_compare(role->permissions[middle].key, key) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return partition_point(i, role->n_permissions,
+                           slice_compare(role->permissions[i].key, key) < 0);
 }
 
 /* Like etcd, this replaces a permission only if it is the first one with its key. */

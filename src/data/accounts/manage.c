@@ -251,7 +251,7 @@ revoke_tokens(struct task *t)
 {
     const struct accounts_request *q = t->request;
     uint64_t before = accounts_revoked_ms(t->accounts, q->user);
-    uint64_t now = t->env->wall_ns(t->env->state) / 1000000;
+    uint64_t now = env_wall_ms(t->env);
 
     if (t->user != NULL) {
         struct auth_user user = *t->user;

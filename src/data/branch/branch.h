@@ -149,9 +149,13 @@ struct branch_fork {
     struct t4_slice root_hash;
     enum branch_leases leases;
 };
-/* Calls fn once, with the new branch.  EXISTS: the name is taken. */
+/*
+ * Calls fn once, with the new branch.  EXISTS: the name is taken.  CORRUPT: the parent's log in
+ * the store ends before `stored_index`.
+ */
 t4_status branch_fork(const struct branch_options *o, const struct branch_fork *fork,
-                      branch_info_fn *fn, void *arg, struct error *error);
+                      uint64_t stored_index, branch_info_fn *fn, void *arg,
+                      struct error *error);
 
 #define BRANCH_LIFETIME_MAX_MS INT64_C(315360000000) /* ten years */
 /*

@@ -107,8 +107,6 @@ t4_status database_check_no_folders(struct database *d, struct error *error);
 /* Reads the lock anew, before an edit of the registry.  A lost lock forbids nothing. */
 t4_status database_check_role(const struct database *d, enum store_use use,
                               struct error *error);
-uint64_t branch_now_ms(const struct branch_options *o);
-uint64_t branch_random_id(const struct branch_options *o);
 
 struct branch_hold {
     struct branch_options options;

@@ -30,11 +30,10 @@ struct detach {
 };
 
 static t4_status
-note_present(void *present, struct t4_slice key, const struct t4_object_info *info)
+note_present(void *present, struct t4_slice key, const struct t4_object_info *)
 {
     char text[SST_KEY_BYTES] = "";
 
-    (void)info;
     if (key.len < sizeof text)
         text_set_add(present, memcpy(text, key.data, key.len));
     return T4_OK;
@@ -191,12 +190,10 @@ copy_what_is_left(struct detach *d, const struct registry *r, struct error *erro
 }
 
 static t4_status
-drop_kept_line(void *arg, struct registry *r, struct error *error)
+drop_kept_line(void *, struct registry *r, struct error *)
 {
     struct branch_line *kept = registry_kept_line(r);
 
-    (void)arg;
-    (void)error;
     if (kept != NULL)
         registry_remove(r, kept);
     return T4_OK;

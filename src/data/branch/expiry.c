@@ -37,7 +37,7 @@ database_find_expired(struct database *d, const struct registry *r,
                       struct registry *expired, struct error *error)
 {
     struct age *ages = mem_zalloc((r->n + 1) * sizeof *ages);
-    uint64_t now = branch_now_ms(d->options);
+    uint64_t now = env_wall_ms(d->options->env);
     const char *late = NULL;
     size_t n = 0;
     t4_status status;
@@ -149,7 +149,7 @@ static t4_status
 choose_end(struct change *c, uint64_t expires_ms, struct error *error)
 {
     const struct branch_options *o = c->parent.options;
-    uint64_t now = branch_now_ms(o), limit = 0;
+    uint64_t now = env_wall_ms(o->env), limit = 0;
     struct database own = {0};
     t4_status status;
 

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "base/owned.h"
 #include "base/usage/workers.h"
@@ -16,22 +17,6 @@
 
 #define WORD_CHARACTERS                                                                  \
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
-
-uint64_t
-branch_now_ms(const struct branch_options *o)
-{
-    return o->env->wall_ns(o->env->state) / 1000000;
-}
-
-uint64_t
-branch_random_id(const struct branch_options *o)
-{
-    uint64_t id = 0;
-
-    while (id == 0)
-        o->env->random(o->env->state, &id, sizeof id);
-    return id;
-}
 
 bool
 branch_is_confined(const struct branch_options *o)
@@ -110,7 +95,7 @@ database_at(const struct branch_options *o, struct branch_folder folder,
 {
     struct objectlog_options options = {.env = o->env,
                                         .store = object_view(o->store, folder),
-                                        .incarnation = branch_random_id(o),
+                                        .incarnation = env_random_id(o->env),
                                         .address = "t4 branch",
                                         .timeout_ns = o->timeout_ns,
                                         .use = USE_EXAMINE};
@@ -539,14 +524,6 @@ database_report(const struct database *d, const struct branch_line *line,
     mem_free(parent);
 }
 
-static int
-by_name(const void *a, const void *b)
-{
-    const struct branch_line *x = a, *y = b;
-
-    return strcmp(x->name, y->name);
-}
-
 /* One database of a list.  It is the root of its memory. */
 struct relative {
     struct relative *parent; /* NULL: the first one */
@@ -639,7 +616,7 @@ read_relative(void *family, size_t i)
             (f->only == NULL || leads_to(f->only, r, &own->line[k])))
             registry_add(&r->children, &own->line[k]);
     if (r->children.n > 0)
-        qsort(r->children.line, r->children.n, sizeof *r->children.line, by_name);
+        qsort(r->children.line, r->children.n, sizeof *r->children.line, text_order);
     else
         database_close(&r->d);
 }

@@ -14,7 +14,6 @@
 #include "base/memory.h"
 #include "base/usage/workers.h"
 #include "data/branch/branch_int.h"
-#include "data/branch/fork.h"
 #include "data/branch/outside.h"
 #include "data/checkpoint/checkpoint.h"
 #include "plugin/object/parent.h"
@@ -335,7 +334,7 @@ build(struct fork *f, struct error *error)
     f->line.is_outside = f->request->is_outside;
     f->line.state = BRANCH_READY;
     f->line.revision = f->moment.point.revision;
-    f->line.created_ms = branch_now_ms(f->options);
+    f->line.created_ms = env_wall_ms(f->options->env);
     if (choose_expiry(f, error) != T4_OK)
         return error->status;
     if (f->data_format >= DATA_FORMAT_MERGES)
@@ -398,15 +397,7 @@ report(const struct fork *f, branch_info_fn *fn, void *arg)
 
 t4_status
 branch_fork(const struct branch_options *o, const struct branch_fork *fork,
-            branch_info_fn *fn, void *arg, struct error *error)
-{
-    return branch_fork_served(o, fork, 0, fn, arg, error);
-}
-
-t4_status
-branch_fork_served(const struct branch_options *o, const struct branch_fork *fork,
-                   uint64_t stored_index, branch_info_fn *fn, void *arg,
-                   struct error *error)
+            uint64_t stored_index, branch_info_fn *fn, void *arg, struct error *error)
 {
     struct fork f = {.options = o, .request = fork, .stored_index = stored_index};
     struct branch_options at_parent = *o;

@@ -49,9 +49,8 @@ branch_registry_lost(const struct database *d, struct error *error)
 }
 
 static t4_status
-note_branch(void *arg, struct t4_slice key, const struct t4_object_info *info)
+note_branch(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
-    (void)info;
     *(bool *)arg |= !slice_equal(key, slice_str(REGISTRY_KEY));
     return T4_OK;
 }
@@ -98,7 +97,7 @@ static t4_status
 add_hold(void *arg, struct registry *r, struct error *error)
 {
     struct branch_hold *h = arg;
-    uint64_t now = branch_now_ms(&h->options);
+    uint64_t now = env_wall_ms(h->options.env);
 
     if (registry_find(r, h->id) != NULL)
         return T4_OK;
@@ -112,7 +111,7 @@ add_hold(void *arg, struct registry *r, struct error *error)
         return T4_E_NOSPACE;
     }
     /* An earlier attempt may have been registered and removed, so never reuse its id. */
-    h->id = branch_random_id(&h->options);
+    h->id = env_random_id(h->options.env);
     registry_add(r, &(struct branch_line){
                         .id = h->id, .created_ms = now, .until_ms = now + HOLD_MS});
     return hold_check_name(h, r, error);

@@ -30,9 +30,8 @@ struct beginning {
 };
 
 static t4_status
-note_foreign(void *is_used, struct t4_slice key, const struct t4_object_info *info)
+note_foreign(void *is_used, struct t4_slice key, const struct t4_object_info *)
 {
-    (void)info;
     *(bool *)is_used |= !slice_has_prefix(key, slice_str(PROBE_PREFIX));
     return T4_OK;
 }

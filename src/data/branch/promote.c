@@ -10,7 +10,6 @@
 #include "data/branch/branch_int.h"
 #include "data/history/history.h"
 #include "data/script/record.h"
-#include "format/entry.h"
 #include "format/jump.h"
 #include "log/objectlog/hosted.h"
 

@@ -9,7 +9,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/log.h"
-#include "base/memory.h"
 #include "data/branch/branch_int.h"
 #include "data/branch/outside.h"
 #include "plugin/object/parent.h"
@@ -41,9 +40,8 @@ source_url(const char *url, const char *prefix, struct buffer *out)
 }
 
 static t4_status
-note_foreign(void *is_used, struct t4_slice key, const struct t4_object_info *info)
+note_foreign(void *is_used, struct t4_slice key, const struct t4_object_info *)
 {
-    (void)info;
     *(bool *)is_used |= !slice_equal(key, slice_str(ALIAS_KEY)) &&
                         !slice_has_prefix(key, slice_str(PROBE_PREFIX));
     return T4_OK;

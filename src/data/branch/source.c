@@ -5,7 +5,6 @@
  */
 #include "data/branch/source.h"
 
-#include "base/memory.h"
 #include "data/branch/branch_int.h"
 #include "data/history/history.h"
 

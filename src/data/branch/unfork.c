@@ -65,22 +65,20 @@ database_mark(struct database *d, enum move_state mark, const char *branch,
 /* --- edits of a registry ------------------------------------------------------------ */
 
 static t4_status
-set_removing(void *id, struct registry *r, struct error *error)
+set_removing(void *id, struct registry *r, struct error *)
 {
     struct branch_line *line = registry_find(r, *(uint64_t *)id);
 
-    (void)error;
     if (line != NULL)
         line->state = BRANCH_REMOVING;
     return T4_OK;
 }
 
 static t4_status
-drop_line(void *id, struct registry *r, struct error *error)
+drop_line(void *id, struct registry *r, struct error *)
 {
     struct branch_line *line = registry_find(r, *(uint64_t *)id);
 
-    (void)error;
     if (line != NULL)
         registry_remove(r, line);
     return T4_OK;
@@ -105,9 +103,8 @@ count_holds(const struct registry *r, const struct registry *among)
 }
 
 static t4_status
-drop_holds(void *among, struct registry *r, struct error *error)
+drop_holds(void *among, struct registry *r, struct error *)
 {
-    (void)error;
     for (size_t i = r->n; i-- > 0;)
         if (is_hold(&r->line[i], among))
             registry_remove(r, &r->line[i]);

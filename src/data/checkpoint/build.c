@@ -11,7 +11,6 @@
  */
 #include <inttypes.h>
 
-#include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
 
 void

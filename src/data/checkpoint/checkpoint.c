@@ -21,6 +21,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/scale.h"
+#include "base/units.h"
 #include "data/checkpoint/aside.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "plugin/object/guest.h"
@@ -47,11 +48,10 @@ checkpointer_now(const struct checkpointer *c)
 
 /* A long round of removal is progress too, so pacing must not lapse. */
 static void
-on_removing(void *arg, const char *key, uint64_t bytes)
+on_removing(void *arg, const char *, uint64_t)
 {
     struct checkpointer *c = arg;
 
-    (void)key, (void)bytes;
     mutex_lock(&c->lock);
     lag_note_progress(c, 0);
     mutex_unlock(&c->lock);
@@ -218,12 +218,6 @@ static bool
 is_store_full(const struct checkpointer *c)
 {
     return c->options.store_is_full != NULL && c->options.store_is_full(c->options.arg);
-}
-
-static uint64_t
-smaller(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
 }
 
 static uint64_t
@@ -496,7 +490,7 @@ look_back(struct checkpointer *c, struct error *error)
         status = publish_survey(c, mark.index, error);
     if (status != T4_OK)
         return status;
-    wall_ms = env->wall_ns(env->state) / 1000000;
+    wall_ms = env_wall_ms(env);
     if (c->survey.bytes > 0 && wall_ms > c->survey.first_time_ms)
         age_ns = (wall_ms - c->survey.first_time_ms) * 1000000;
     if (age_ns > c->options.set.interval_ns || age_ns >= now)

@@ -87,8 +87,8 @@ struct run_target {
     bool uploads_early;         /* do not wait for one file before making the next */
     uint32_t folded;            /* runs; set by fold_list() */
     int64_t compacted; /* a fold reduces by this, if its runs know no higher one */
-    uint64_t uploaded, reused; /* total bytes so far */
-    bool resumes;              /* look for each file before uploading it */
+    uint64_t reused;   /* total bytes so far */
+    bool resumes;      /* look for each file before uploading it */
     /* Called between two files.  Any status but OK ends the writing.  May be NULL. */
     t4_status (*between)(void *arg, struct error *error);
     void *arg;

@@ -32,16 +32,6 @@ read_mark(struct store_claim *c, struct error *error)
     return status;
 }
 
-static t4_status
-count(void *arg, struct t4_slice key, const struct t4_object_info *info)
-{
-    uint64_t *n = arg;
-
-    (void)info;
-    *n += !slice_has_prefix(key, slice_str(PROBE_PREFIX));
-    return T4_OK;
-}
-
 static bool
 is_reservation(const struct restoring_object *m)
 {
@@ -95,7 +85,7 @@ t4_status
 store_claim(struct store_claim *c, struct error *error)
 {
     struct restoring_object ours = c->mark;
-    uint64_t objects = 0;
+    uint32_t objects = 0;
     t4_status status = open_log(c, error);
 
     if (status != T4_OK)
@@ -116,7 +106,7 @@ store_claim(struct store_claim *c, struct error *error)
         return status;
     if (c->found != OBJECTLOG_EMPTY)
         return c->found == OBJECTLOG_COMPLETE && c->may_be_complete ? T4_OK : T4_E_EXISTS;
-    status = objectlog_walk(c->log, "", "", count, &objects, error);
+    status = objectlog_walk(c->log, "", "", objectlog_count_objects, &objects, error);
     if (status == T4_OK)
         status = objects > 0 ? T4_E_EXISTS : put_mark(c, NULL, error);
     return status == T4_OK && c->found != OBJECTLOG_EMPTY ? T4_E_EXISTS : status;

@@ -16,9 +16,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdlib.h>
 
+#include "base/array.h"
 #include "base/hints.h"
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
@@ -45,10 +44,7 @@ struct doomed {
 static void
 doom(struct doomed *d, struct t4_slice key, uint64_t bytes)
 {
-    if (d->n == d->capacity) {
-        d->capacity = d->capacity * 2 + 64;
-        d->bytes = mem_realloc(d->bytes, d->capacity * sizeof *d->bytes);
-    }
+    array_make_room(d->bytes, d->n, d->capacity);
     d->bytes[d->n++] = bytes;
     buffer_append_slice(&d->keys, key);
     buffer_append_u8(&d->keys, '\0');
@@ -463,10 +459,7 @@ collector_add_slots(struct collector *g, const struct archive *a)
             term = a->slot[i].term;
         if (a->slot[i].skipped)
             continue;
-        if (g->n_slots == g->slot_capacity) {
-            g->slot_capacity = g->slot_capacity * 2 + 128;
-            g->slot = mem_realloc(g->slot, g->slot_capacity * sizeof *g->slot);
-        }
+        array_make_room(g->slot, g->n_slots, g->slot_capacity);
         g->slot[g->n_slots++] = a->slot[i].slot;
     }
 }
@@ -502,17 +495,7 @@ take_slot(void *arg, struct t4_slice key, const struct t4_object_info *info)
 static size_t
 first_at(const struct slots *s, uint64_t slot)
 {
-    size_t low = 0, high = s->n;
-
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-
-        if (s->at[middle] < slot)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return partition_point(i, s->n, s->at[i] < slot);
 }
 
 static t4_status
@@ -527,13 +510,12 @@ walk_archives(struct collector *g, t4_list_fn *fn, void *arg, struct error *erro
 }
 
 static t4_status
-take_archive(void *arg, struct t4_slice key, const struct t4_object_info *info)
+take_archive(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct slots *s = arg;
     uint64_t first, last;
     size_t i;
 
-    (void)info;
     if (!archive_key_parse(key, &first, &last))
         return T4_OK;
     /* It has the hashes of its leftovers, which `t4 verify` compares. */
@@ -844,7 +826,7 @@ static void
 show_retirements(const struct gc_options *o, const struct manifest_object *m)
 {
     struct manifest_object next = *m;
-    uint64_t now_ms = o->env->wall_ns(o->env->state) / MILLISECOND;
+    uint64_t now_ms = env_wall_ms(o->env);
 
     if (now_ms < m->newest.time_ms)
         now_ms = m->newest.time_ms;

@@ -10,13 +10,11 @@
 #include <stdio.h>
 
 #include "base/log.h"
-#include "base/units.h"
 #include "data/accounts/record.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "data/checkpoint/claim.h"
 #include "data/checkpoint/copy.h"
 #include "data/checkpoint/moment.h"
-#include "format/entry.h"
 #include "format/jump.h"
 #include "format/merges.h"
 
@@ -201,7 +199,7 @@ checkpoint_copy(const struct copy_request *q, struct copy_result *out,
     if (status == T4_OK && q->target != NULL)
         status = claim_target(&c, error);
     if (status == T4_OK && q->dry_run)
-        choose_revision(&c, q->source.env->wall_ns(q->source.env->state) / MILLISECOND);
+        choose_revision(&c, env_wall_ms(q->source.env));
     *out = (struct copy_result){c.past.point, c.seed.revision};
     if (status == T4_OK && !q->dry_run) {
         if (c.claim.found != OBJECTLOG_COMPLETE)

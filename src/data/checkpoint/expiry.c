@@ -49,7 +49,7 @@ begin_plan(struct visit *v, struct error *error)
     memcpy(v->plan.manifest, objectlog_manifest(v->c->log)->put_id, PUT_ID_BYTES);
     v->plan.registry = status == T4_OK ? registry->counter : 0;
     v->plan.retention_ms = v->options.set.retention_ns / MILLISECOND;
-    v->plan.made_ms = env->wall_ns(env->state) / MILLISECOND;
+    v->plan.made_ms = env_wall_ms(env);
     return status;
 }
 

@@ -14,7 +14,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
 
 #include "base/memory.h"
 #include "base/scale.h"

@@ -15,6 +15,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/memory.h"
 #include "base/scale.h"
 #include "data/checkpoint/checkpoint_int.h"
@@ -417,12 +418,8 @@ spare(struct checkpointer *c)
 static void
 drop(struct checkpointer *c, struct fold *f)
 {
-    struct fold **link = &c->folds;
-
     mutex_lock(&c->lock);
-    while (*link != f)
-        link = &(*link)->next;
-    *link = f->next;
+    list_remove(&c->folds, f, next);
     f->is_cancelled = true;
     mutex_unlock(&c->lock);
     objectlog_stop(f->log);

@@ -12,7 +12,7 @@
 
 /* --- checkpoints -------------------------------------------------------------------- */
 
-t4_status
+static t4_status
 forget_is_clean(struct objectlog *log, const struct forgetting *f,
                 const struct checkpoint_object *o, bool *is_clean, struct error *error)
 {
@@ -71,13 +71,12 @@ struct straddlers {
 };
 
 static t4_status
-note_straddler(void *arg, struct t4_slice key, const struct t4_object_info *info)
+note_straddler(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct straddlers *s = arg;
     char name[ARCHIVE_KEY_BYTES];
     uint64_t first, last;
 
-    (void)info;
     if (archive_key_parse(key, &first, &last) && first < s->slot && last >= s->slot) {
         archive_key(name, first, last);
         buffer_append(&s->keys, name, sizeof name);
@@ -185,12 +184,11 @@ forget_is_done(struct objectlog *log)
 }
 
 static t4_status
-note_saved_slot(void *report, struct t4_slice key, const struct t4_object_info *info)
+note_saved_slot(void *report, struct t4_slice key, const struct t4_object_info *)
 {
     struct forgotten_report *r = report;
     size_t used = strlen(r->unapplied);
 
-    (void)info;
     if (used + key.len + sizeof ", " <= sizeof r->unapplied)
         snprintf(r->unapplied + used, sizeof r->unapplied - used, "%s%.*s",
                  used > 0 ? ", " : "", (int)key.len, (const char *)key.data);

@@ -15,10 +15,6 @@
 #define FORGOTTEN_STORE                                                                  \
     0u /* in the place of a member's id: the report on the store itself */
 
-t4_status forget_is_clean(struct objectlog *log, const struct forgetting *f,
-                          const struct checkpoint_object *o, bool *is_clean,
-                          struct error *error);
-
 /* True if the checkpoint that this line of the registry keeps is clean. */
 bool forget_pin_is_clean(struct objectlog *log, const struct forgetting *f,
                          const struct branch_line *line);

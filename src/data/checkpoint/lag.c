@@ -17,6 +17,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/units.h"
 #include "data/checkpoint/checkpoint_int.h"
 
 #define SPREAD_SECONDS 2u
@@ -26,12 +27,6 @@
 #define START_MS 500u
 #define REPLAYED_BYTES_PER_MS 100000u
 #define REPLAYED_ENTRIES_PER_MS 500u
-
-static uint64_t
-larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
 
 static uint64_t
 limit(const struct checkpointer *c)

@@ -23,12 +23,11 @@ struct folders {
 };
 
 static t4_status
-note_folder(void *arg, struct t4_slice key, const struct t4_object_info *info)
+note_folder(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct folders *f = arg;
     struct branch_folder folder;
 
-    (void)info;
     if (slice_compare(key, slice_str(f->after)) <= 0)
         return T4_OK;
     f->has_more = true;

@@ -10,7 +10,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/hints.h"
 #include "base/log.h"
 #include "data/checkpoint/checkpoint_int.h"
 
@@ -198,12 +197,11 @@ static void
 report(struct checkpointer *c, const struct checkpoint_object *o, uint64_t began)
 {
     struct metrics *m = c->options.metrics;
-    char index[24], revision[24], runs[24];
+    char runs[24];
 
-    snprintf(index, sizeof index, "%" PRIu64, o->index);
-    snprintf(revision, sizeof revision, "%" PRId64, o->revision);
     snprintf(runs, sizeof runs, "%" PRIu32, o->n_runs);
-    LOG_INFO("checkpoint", "index", index, "revision", revision, "runs", runs, NULL);
+    LOG_INFO("checkpoint", "index", log_u64(o->index).text, "revision",
+             log_i64(o->revision).text, "runs", runs, NULL);
     if (m != NULL) {
         metric_add(m, METRIC_CHECKPOINTS, 1);
         metric_observe(m, METRIC_CHECKPOINT_SECONDS, checkpointer_now(c) - began);
@@ -278,7 +276,6 @@ publish_without_damaged(struct checkpointer *c, struct error *error)
     struct manifest_object next = *m;
     struct checkpoint_object o = m->newest;
     struct error reason;
-    char revision[24];
     uint32_t i = 0;
     t4_status status = look_at_runs(c, &o, &reason);
 
@@ -297,9 +294,8 @@ publish_without_damaged(struct checkpointer *c, struct error *error)
         return T4_OK; /* none is whole: whatever needs one will report the damage */
     if (status != T4_OK)
         return status;
-    snprintf(revision, sizeof revision, "%" PRId64, o.revision);
     LOG_WARN("the newest checkpoint is damaged; continuing from an older one", "reason",
-             reason.message, "revision", revision, NULL);
+             reason.message, "revision", log_i64(o.revision).text, NULL);
     list_begin_at(&next, i, &o);
     return publish_manifest(c, &next, error);
 }

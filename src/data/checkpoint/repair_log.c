@@ -9,7 +9,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
 
 #include "base/log.h"
 #include "base/memory.h"
@@ -345,13 +344,12 @@ struct archives {
 };
 
 static t4_status
-note_archive(void *arg, struct t4_slice key, const struct t4_object_info *info)
+note_archive(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct archives *a = arg;
     const struct manifest_object *m = objectlog_manifest(a->p->c->log);
     struct archive_name name;
 
-    (void)info;
     if (archive_key_parse(key, &name.first, &name.last) &&
         name.last >= a->begin.next_slot && name.first < m->floor.next_slot) {
         a->name = mem_realloc(a->name, (a->n + 1) * sizeof name);

@@ -36,11 +36,10 @@ put_off(struct repair_pass *p, t4_status status, const struct error *why,
 /* --- files -------------------------------------------------------------------------- */
 
 static t4_status
-note_file(void *listed, struct t4_slice key, const struct t4_object_info *info)
+note_file(void *listed, struct t4_slice key, const struct t4_object_info *)
 {
     struct file_name f;
 
-    (void)info;
     if (sst_key_parse(key, f.sha256, &f.term, &f.index))
         file_set_add(listed, f.sha256, f.term, f.index);
     return T4_OK;

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/checkpoint/checkpoint_int.h"
 #include "format/entry.h"
@@ -21,10 +22,7 @@ void
 file_set_add(struct file_set *s, const uint8_t hash[SHA256_BYTES], uint64_t term,
              uint64_t index)
 {
-    if (s->n == s->capacity) {
-        s->capacity = s->capacity * 2 + 16;
-        s->at = mem_realloc(s->at, s->capacity * sizeof *s->at);
-    }
+    array_make_room(s->at, s->n, s->capacity);
     memcpy(s->at[s->n].sha256, hash, SHA256_BYTES);
     s->at[s->n].term = term;
     s->at[s->n++].index = index;
@@ -54,17 +52,7 @@ file_set_sort(struct file_set *s)
 static size_t
 lower_bound(const struct file_set *s, const struct file_name *name)
 {
-    size_t low = 0, high = s->n;
-
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-
-        if (compare(&s->at[middle], name) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return partition_point(i, s->n, compare(&s->at[i], name) < 0);
 }
 
 const struct file_name *
@@ -113,7 +101,6 @@ file_set_free(struct file_set *s)
 static void
 count_upload(struct run_target *t, uint64_t bytes)
 {
-    t->uploaded += bytes;
     if (t->metrics != NULL)
         metric_add(t->metrics, METRIC_CHECKPOINT_UPLOADED, (int64_t)bytes);
 }

@@ -16,17 +16,10 @@
 /* --- the set ------------------------------------------------------------------------ */
 
 static int
-by_key(const void *a, const void *b)
-{
-    return slice_compare(((const struct system_record *)a)->key,
-                         ((const struct system_record *)b)->key);
-}
-
-static int
 by_key_and_order(const void *a, const void *b)
 {
     const struct system_record *x = a, *y = b;
-    int order = by_key(a, b);
+    int order = slice_order(a, b);
 
     return order != 0 ? order : (x->order > y->order) - (x->order < y->order);
 }
@@ -49,7 +42,7 @@ system_records_sort(struct system_records *s)
         struct system_record *r = &s->at[i];
 
         r->order = 0;
-        if (r->is_deleted || (i + 1 < s->n && by_key(r, r + 1) == 0))
+        if (r->is_deleted || (i + 1 < s->n && slice_order(r, r + 1) == 0))
             free_record(r);
         else
             s->at[kept++] = *r;
@@ -92,7 +85,7 @@ system_records_get(struct system_records *s, struct t4_slice key)
     const struct system_record wanted = {.key = key}, *found;
 
     system_records_sort(s);
-    found = s->n > 0 ? bsearch(&wanted, s->at, s->n, sizeof *s->at, by_key) : NULL;
+    found = s->n > 0 ? bsearch(&wanted, s->at, s->n, sizeof *s->at, slice_order) : NULL;
     return found != NULL ? &found->value : NULL;
 }
 

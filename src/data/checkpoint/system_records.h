@@ -9,7 +9,6 @@
 #define CHECKPOINT_SYSTEM_RECORDS_H
 
 #include "base/error.h"
-#include "base/slice.h"
 #include "format/era.h"
 #include "format/merges.h"
 

@@ -38,8 +38,7 @@ window_now_ms(const struct checkpointer *c)
 {
     struct env *env = c->options.env;
     uint64_t ms = objectlog_manifest(c->log)->newest.time_ms;
-    uint64_t wall_ms =
-        c->options.trusts_entry_times ? 0 : env->wall_ns(env->state) / MILLISECOND;
+    uint64_t wall_ms = c->options.trusts_entry_times ? 0 : env_wall_ms(env);
 
     if (ms < c->survey.time_ms)
         ms = c->survey.time_ms;
@@ -241,7 +240,7 @@ note_clocks(const struct checkpointer *c, const struct window *w,
             const struct checkpoint_name *next, struct history_delays *d)
 {
     struct env *env = c->options.env;
-    uint64_t wall_ms = env->wall_ns(env->state) / MILLISECOND;
+    uint64_t wall_ms = env_wall_ms(env);
     uint64_t by_time = leaves_at_ms(c, next), by_age = wall_ms + lacking_age_ms(w, next);
 
     if (by_age > wall_ms && by_age > by_time + slack_ms(c))

@@ -9,7 +9,6 @@
 #ifndef COPIER_COPIER_H
 #define COPIER_COPIER_H
 
-#include "base/bounds.h"
 #include "data/copier/image.h"
 #include "plugin/object/object.h"
 

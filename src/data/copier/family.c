@@ -38,15 +38,6 @@ follower_open_log(const struct follower *f, struct branch_folder folder)
                                     .timeout_ns = f->options.timeout_ns});
 }
 
-void
-follower_close_log(struct objectlog *log)
-{
-    struct object_store *view = objectlog_options(log)->store;
-
-    objectlog_close(log);
-    object_close(view);
-}
-
 t4_status
 follower_swap(struct follower *f, struct branch_folder folder, const char *key,
               struct target_object *o, struct t4_slice text, struct error *error)
@@ -293,6 +284,6 @@ follower_copy_endpoints(struct follower *f, struct error *error)
     source = objectlog_new(&options);
     status = site_mirror_endpoints(log, source, error);
     objectlog_close(source);
-    follower_close_log(log);
+    objectlog_close_with_view(log);
     return status;
 }

@@ -6,8 +6,6 @@
 #ifndef COPIER_FOLLOWER_INT_H
 #define COPIER_FOLLOWER_INT_H
 
-#include <stdatomic.h>
-
 #include "base/env/lazy.h"
 #include "base/units.h"
 #include "data/copier/copier_int.h"
@@ -103,10 +101,9 @@ struct follower {
 struct followed *follower_find(const struct follower *f, uint64_t id);
 /* True if the target keeps this branch although the source may have removed it. */
 bool follower_keeps(const struct follower *f, uint64_t id);
-/* Close the handle with follower_close_log(). */
+/* Close the handle with objectlog_close_with_view(). */
 struct objectlog *follower_open_log(const struct follower *f,
                                     struct branch_folder folder);
-void follower_close_log(struct objectlog *log);
 /* Replaces the version *o.  NOTFOUND: another copier was faster, so look at the target again. */
 [[nodiscard]] t4_status follower_swap(struct follower *f, struct branch_folder folder,
                                       const char *key, struct target_object *o,

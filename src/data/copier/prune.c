@@ -66,12 +66,11 @@ saved_key(char key[SAVED_KEY_BYTES], uint64_t counter)
 }
 
 static t4_status
-note_saved(void *list, struct t4_slice key, const struct t4_object_info *info)
+note_saved(void *list, struct t4_slice key, const struct t4_object_info *)
 {
     char again[SAVED_KEY_BYTES];
     uint64_t counter = 0;
 
-    (void)info;
     for (size_t i = sizeof SAVED_PREFIX - 1; i < key.len; i++)
         counter = 10 * counter + (uint8_t)(key.data[i] - '0');
     if (slice_equal(key, slice_str(saved_key(again, counter))))
@@ -193,7 +192,7 @@ prune_database(struct follower *f, struct live_folder *d, struct error *error)
     }
     mem_free(saved.at);
     mem_free(old);
-    follower_close_log(log);
+    objectlog_close_with_view(log);
     return status;
 }
 
@@ -215,13 +214,12 @@ struct removed {
 };
 
 static t4_status
-note_removed(void *arg, struct t4_slice key, const struct t4_object_info *info)
+note_removed(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct removed *r = arg;
     const struct live_folder *live;
     struct branch_folder folder;
 
-    (void)info;
     if (!branch_folder_parse(key, &folder) ||
         (r->ages.n > 0 && r->ages.at[r->ages.n - 1].id == folder.id))
         return T4_OK;
@@ -273,14 +271,14 @@ erase_if_unlisted(struct follower *f, const struct removed *r,
         status = objectlog_read_registry(log, &registry, error);
         is_listed = status != T4_OK || registry->counter == 0 ||
                     registry_find(registry, folder.id) != NULL;
-        follower_close_log(log);
+        objectlog_close_with_view(log);
     }
     if (is_listed)
         return status;
     log = follower_open_log(f, folder);
     o = gc_options_for(f, log);
     status = checkpoint_erase(&o, error);
-    follower_close_log(log);
+    objectlog_close_with_view(log);
     return status;
 }
 
@@ -315,7 +313,7 @@ prune_branches(struct follower *f, struct error *error)
     }
     mem_free(r.ages.at);
     buffer_free(&r.parents);
-    follower_close_log(log);
+    objectlog_close_with_view(log);
     return status;
 }
 
@@ -389,7 +387,7 @@ open_request(const struct follower *f, struct followed *b)
             forget_is_done(log))
             b->forgotten_number = objectlog_manifest(log)->forgetting.number;
         b->asked_number = r->number;
-        follower_close_log(log);
+        objectlog_close_with_view(log);
     }
     return b->forgotten_number != r->number ? r->number : 0;
 }

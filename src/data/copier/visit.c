@@ -107,7 +107,7 @@ record_end(struct visit *v)
     t4_status status =
         site_mirror_lock(v->follower->options.site, log, &reached, true, v->r.error);
 
-    follower_close_log(log);
+    objectlog_close_with_view(log);
     return status;
 }
 
@@ -224,7 +224,7 @@ mirror_lock(struct visit *v, bool is_complete)
     log = follower_open_log(v->follower, b->image.folder);
     status =
         site_mirror_lock(v->follower->options.site, log, &next, is_complete, v->r.error);
-    follower_close_log(log);
+    objectlog_close_with_view(log);
     if (status == T4_OK)
         b->mirrored = next;
     return status;
@@ -305,7 +305,7 @@ read_source(struct visit *v)
     return status;
 }
 
-/* Close it with follower_close_log(). */
+/* Close it with objectlog_close_with_view(). */
 static t4_status
 open_source(struct visit *v, struct objectlog **out)
 {
@@ -334,7 +334,7 @@ compare_with_source(struct visit *v, const struct copy_summary *copy,
     if (status != T4_OK)
         return status;
     status = objectlog_compare(log, copy, out, v->r.error);
-    follower_close_log(log);
+    objectlog_close_with_view(log);
     return status;
 }
 
@@ -381,10 +381,9 @@ copy_up_to(struct visit *v, struct chain_floor *floor, uint64_t until, bool is_h
 }
 
 static t4_status
-stop_at_entry(void *wanted, uint64_t index, struct t4_slice entry,
-              const struct segment *segment, struct error *error)
+stop_at_entry(void *wanted, uint64_t index, struct t4_slice, const struct segment *,
+              struct error *)
 {
-    (void)entry, (void)segment, (void)error;
     return index >= *(const uint64_t *)wanted ? T4_E_CANCELLED : T4_OK;
 }
 
@@ -406,7 +405,7 @@ prepare_step_back(struct visit *v, const struct chain_floor *place)
         return status;
     objectlog_begin_at(log, place);
     status = objectlog_read(log, stop_at_entry, &end, &tail, v->r.error);
-    follower_close_log(log);
+    objectlog_close_with_view(log);
     if (status == T4_OK)
         return error_set(v->r.error, T4_E_PRECONDITION,
                          "the log of %s ends before that of its copy",

@@ -6,7 +6,6 @@
  */
 #include <inttypes.h>
 
-#include "base/assert.h"
 #include "data/history/history.h"
 
 /* Picks an interval from the entries of the chain. */
@@ -17,12 +16,11 @@ struct part {
 };
 
 static t4_status
-take_part(void *arg, uint64_t index, struct t4_slice entry, const struct segment *segment,
+take_part(void *arg, uint64_t index, struct t4_slice entry, const struct segment *,
           struct error *error)
 {
     struct part *p = arg;
 
-    (void)segment;
     if (p->given == p->last) /* read_chain() treats this as success */
         return T4_E_CANCELLED;
     if (index <= p->given)

@@ -46,11 +46,10 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
     struct rebuild *r = arg;
     struct change_target target = {
         .memory = &r->changes, .lo = r->file->info.first, .hi = buffer_slice(&r->end)};
-    struct byte_reader head = reader_of(bytes);
     struct entry e;
     t4_status status;
 
-    if (entry_decode_head(&head, &e) &&
+    if (entry_head(bytes, &e) &&
         ((uint64_t)e.revision < r->oldest || (uint64_t)e.revision > r->newest))
         target.hi = r->file->info.last;
     status = history_sort_entry(&target, index, bytes, NULL, error);

@@ -18,7 +18,7 @@ static bool
 add(struct sst_sorter *out, const struct sst_info *file, struct t4_slice ikey,
     const struct version *v)
 {
-    key_assign(&out->ikey, ikey);
+    buffer_assign(&out->ikey, ikey);
     sst_sorter_put_version(out, v);
     return sst_sorter_bytes(out) <= 2 * (SST_OBJECT_MAX + file->raw_bytes);
 }

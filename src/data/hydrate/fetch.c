@@ -8,15 +8,13 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdio.h>
 
+#include "base/array.h"
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/usage/workers.h"
 #include "data/hydrate/hydrate_int.h"
-#include "format/entry.h"
 #include "format/record.h"
 #include "plugin/object/fate.h"
 
@@ -355,10 +353,7 @@ files_of(struct hydration *h, const struct task *t, size_t *n)
                 continue; /* the range does not include hi itself */
             if (h->run[r].sst[i].info.continues)
                 continue;
-            if (*n == capacity) {
-                capacity = 2 * capacity + 8;
-                file = mem_realloc(file, capacity * sizeof *file);
-            }
+            array_make_room(file, *n, capacity);
             file[(*n)++] = &h->file[r][i];
         }
     }

@@ -11,7 +11,6 @@
  */
 #include "data/hydrate/hydrate.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/env/pages.h"
@@ -422,12 +421,8 @@ is_news(struct hydration *h)
 static void
 tell(const struct hydration_view *v)
 {
-    char percent[24], bytes[24], fetched[24], seconds[24], left[24];
+    char seconds[24], left[24];
 
-    snprintf(percent, sizeof percent, "%" PRIu64,
-             v->bytes > 0 ? v->bytes_done * 100 / v->bytes : 100);
-    snprintf(bytes, sizeof bytes, "%" PRIu64, v->bytes_done);
-    snprintf(fetched, sizeof fetched, "%" PRIu64, v->fetched);
     snprintf(seconds, sizeof seconds, "%.1f", (double)v->elapsed_ns / 1e9);
     snprintf(left, sizeof left, "%.1f",
              v->bytes_done > 0
@@ -437,8 +432,9 @@ tell(const struct hydration_view *v)
     LOG_INFO(v->units_done == v->units
                  ? "the storage engine now holds the whole checkpoint"
                  : "filling the storage engine from the checkpoint",
-             "percent", percent, "bytes", bytes, "fetched_bytes", fetched, "seconds",
-             seconds, "seconds_left", left, NULL);
+             "percent", log_u64(v->bytes > 0 ? v->bytes_done * 100 / v->bytes : 100).text,
+             "bytes", log_u64(v->bytes_done).text, "fetched_bytes",
+             log_u64(v->fetched).text, "seconds", seconds, "seconds_left", left, NULL);
 }
 
 static void
@@ -657,7 +653,7 @@ find_rank(struct hydration *h, const struct task *t, struct error *error)
     if (status != T4_OK)
         return status;
     kept = &h->rank[h->n_ranks++ % RANKS_KEPT];
-    key_assign(&kept->ikey, buffer_slice(&t->lo));
+    buffer_assign(&kept->ikey, buffer_slice(&t->lo));
     kept->keys = keys;
     return T4_OK;
 }
@@ -995,7 +991,6 @@ hydration_look(struct hydration *h, struct hydration_view *out)
     mutex_lock(&h->lock);
     view(h, out);
     out->complete = atomic_load(&h->complete);
-    out->loaded = h->loaded;
     for (uint32_t i = 0; i < h->n_units; i++)
         out->failed += h->unit[i].failed;
     snprintf(out->why, sizeof out->why, "%s", h->why);

@@ -147,7 +147,7 @@ struct hydration_mark {
 bool hydration_mark_read(struct t4_slice mark, struct hydration_mark *out);
 
 struct hydration_view {
-    bool complete, loaded;
+    bool complete;
     uint64_t units, units_done;
     uint64_t bytes, bytes_done; /* of the checkpoint's records, uncompressed */
     uint64_t fetched;           /* bytes read from the store */

@@ -14,8 +14,6 @@
 #ifndef HYDRATE_HYDRATE_INT_H
 #define HYDRATE_HYDRATE_INT_H
 
-#include <stdatomic.h>
-
 #include "base/env/thread.h"
 #include "data/hydrate/hydrate.h"
 #include "format/sst/sst.h"

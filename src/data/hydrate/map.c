@@ -14,6 +14,7 @@
  */
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/crc32c.h"
 #include "base/memory.h"
 #include "base/scale.h"
@@ -97,18 +98,10 @@ map_build(struct hydration *h)
 uint32_t
 map_unit_of(const struct hydration *h, struct t4_slice ikey)
 {
-    /* Unit lo begins at or below ikey, unit hi above it. */
-    uint32_t lo = 0, hi = h->n_units;
+    size_t n = partition_point(i, h->n_units,
+                               slice_compare(buffer_slice(&h->unit[i].lo), ikey) <= 0);
 
-    while (hi - lo > 1) {
-        uint32_t middle = lo + (hi - lo) / 2;
-
-        if (slice_compare(buffer_slice(&h->unit[middle].lo), ikey) <= 0)
-            lo = middle;
-        else
-            hi = middle;
-    }
-    return lo;
+    return n > 0 ? n - 1 : 0;
 }
 
 struct t4_slice
@@ -137,17 +130,8 @@ interval_hi(const struct interval *i)
 static uint32_t
 begin_below(const struct unit *u, struct t4_slice ikey)
 {
-    uint32_t lo = 0, hi = u->n;
-
-    while (lo < hi) {
-        uint32_t middle = lo + (hi - lo) / 2;
-
-        if (slice_compare(interval_lo(&u->interval[middle]), ikey) <= 0)
-            lo = middle + 1;
-        else
-            hi = middle;
-    }
-    return lo;
+    return partition_point(i, u->n,
+                           slice_compare(interval_lo(&u->interval[i]), ikey) <= 0);
 }
 
 bool
@@ -200,10 +184,7 @@ map_add_interval(struct unit *u, struct t4_slice lo, struct t4_slice hi)
                    slice_compare(interval_hi(&u->interval[end]), interval_hi(&new)) <= 0;
          end++)
         mem_free(u->interval[end].lo);
-    if (u->n == u->capacity) {
-        u->capacity = u->capacity > 0 ? 2 * u->capacity : 8;
-        u->interval = mem_realloc(u->interval, u->capacity * sizeof *u->interval);
-    }
+    array_make_room(u->interval, u->n, u->capacity);
     memmove(&u->interval[at + 1], &u->interval[end], (u->n - end) * sizeof *u->interval);
     u->interval[at] = new;
     u->n = at + 1 + (u->n - end);

@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/heap.h"
 #include "base/memory.h"
@@ -143,10 +144,7 @@ lease_add(struct lease_table *t, int64_t id, int64_t ttl, int64_t remaining,
     struct lease *l = mem_zalloc(sizeof *l + owner.len);
 
     ASSERT(lease_find(t, id) == NULL);
-    if (t->n == t->heap_capacity) {
-        t->heap_capacity = t->heap_capacity > 0 ? 2 * t->heap_capacity : 64;
-        t->heap = mem_realloc(t->heap, t->heap_capacity * sizeof *t->heap);
-    }
+    array_make_room(t->heap, t->n, t->heap_capacity);
     l->id = id;
     l->ttl = ttl;
     l->logged_remaining = remaining;

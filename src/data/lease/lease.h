@@ -22,7 +22,6 @@
 #ifndef LEASE_LEASE_H
 #define LEASE_LEASE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buffer.h"

@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/env/pages.h"
 #include "base/memory.h"
 #include "data/mvcc/mvcc_int.h"
@@ -26,10 +27,7 @@ struct doomed {
 static void
 doomed_add(struct doomed *d, uint64_t stamp, struct t4_slice key, struct t4_slice value)
 {
-    if (d->n == d->capacity) {
-        d->capacity = d->capacity > 0 ? 2 * d->capacity : 64;
-        d->version = mem_realloc(d->version, d->capacity * sizeof *d->version);
-    }
+    array_make_room(d->version, d->n, d->capacity);
     /* A large value may still be on its way from the disk. */
     d->version[d->n++] = (struct doomed_version){
         stamp, value.len < LARGE_VALUE ? digest_record(key, value) : REPLACES_UNKNOWN};
@@ -196,8 +194,7 @@ scan_record(struct mvcc *m, struct compact_scan *s, struct t4_slice key,
 
         if (status != T4_OK)
             return status;
-        buffer_clear(&s->ikey);
-        buffer_append_slice(&s->ikey, ikey);
+        buffer_assign(&s->ikey, ikey);
         s->kept = false;
     }
     if (is_newer)
@@ -261,7 +258,7 @@ scan_step(struct mvcc *m, struct compact_scan *s, bool *end, struct error *error
         /* Stop only between two keys, so that the next step starts with a whole one. */
         if ((job->turn_records >= COMPACT_TURN || deletes_are_due(m, s->doomed.n)) &&
             s->ikey.len > 0 && begins_key(s, key, &ikey) && record_verify(key, value)) {
-            key_assign(&job->position, key);
+            buffer_assign(&job->position, key);
             return T4_OK;
         }
         if (job->only_written && begins_key(s, key, &ikey)) {
@@ -307,7 +304,7 @@ compact_step(struct mvcc *m, bool *end, struct error *error)
     if (status == T4_OK && m->job.n_ops > 0)
         status = write_deletes(m, &s, error);
     if (status != T4_OK) { /* no space or memory: repeat the whole step later */
-        key_assign(&m->job.position, buffer_slice(&from));
+        buffer_assign(&m->job.position, buffer_slice(&from));
         if (m->job.only_written)
             written_begin(&m->written, m->job.compact_to);
     }
@@ -325,7 +322,7 @@ compact_begin(struct mvcc *m, int64_t revision)
 {
     m->job.compacting = true;
     m->job.compact_to = revision;
-    key_assign(&m->job.position, KEYS_BEGIN);
+    buffer_assign(&m->job.position, KEYS_BEGIN);
     m->job.only_written = m->written.unlisted < 0;
     if (m->job.only_written)
         written_begin(&m->written, revision);

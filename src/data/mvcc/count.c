@@ -49,7 +49,7 @@ follow(struct mvcc_walk *walk, struct mvcc_count *c, uint64_t most)
         seen++;
     }
     if (status == T4_OK || status == T4_E_NOTFOUND)
-        key_assign(&c->at, status == T4_OK ? ikey : walk->hi);
+        buffer_assign(&c->at, status == T4_OK ? ikey : walk->hi);
     mvcc_walk_end(walk);
     c->steps -= seen;
     if (metrics != NULL)
@@ -80,7 +80,7 @@ add_stored(struct mvcc_count *c, int64_t keys, int64_t changed, struct t4_slice 
          (c->until_first || !slice_equal(at(c), first) || slice_compare(end, c->hi) > 0)))
         return false;
     c->keys += keys;
-    key_assign(&c->at, slice_min(end, c->hi));
+    buffer_assign(&c->at, slice_min(end, c->hi));
     return true;
 }
 
@@ -161,7 +161,7 @@ count_stored(struct mvcc_reader *r, struct mvcc_count *c)
     if (status != T4_OK)
         return status;
     stored.revision = c->revision >= head.since ? head.revision : c->revision;
-    key_assign(&stored.at, at(c));
+    buffer_assign(&stored.at, at(c));
     status = count_table(r, &head, &stored);
     if (status == T4_OK && stored.revision != c->revision) {
         stored.revision = c->revision;
@@ -170,7 +170,7 @@ count_stored(struct mvcc_reader *r, struct mvcc_count *c)
     c->steps = status == T4_E_BUSY ? 0 : stored.steps;
     if (status == T4_OK) {
         c->keys += stored.keys;
-        key_assign(&c->at, at(&stored));
+        buffer_assign(&c->at, at(&stored));
     }
     buffer_free(&stored.at);
     return status == T4_E_BUSY && c->hurried ? T4_OK : status;
@@ -234,8 +234,8 @@ remember_deleted(struct counts *counts, struct t4_slice lo, struct t4_slice hi)
     s = span_around(counts, lo);
     if (s == NULL)
         s = &counts->deleted[counts->next_deleted++ % DELETED_SPANS];
-    key_assign(&s->lo, lo);
-    key_assign(&s->hi, hi);
+    buffer_assign(&s->lo, lo);
+    buffer_assign(&s->hi, hi);
     mutex_unlock(&counts->lock);
 }
 
@@ -253,16 +253,16 @@ skip_remembered(struct mvcc_reader *r, struct mvcc_count *c)
     mutex_lock(&counts->lock);
     s = span_around(counts, at(c));
     if (s != NULL)
-        key_assign(&hi, slice_min(buffer_slice(&s->hi), c->hi));
+        buffer_assign(&hi, slice_min(buffer_slice(&s->hi), c->hi));
     mutex_unlock(&counts->lock);
     if (s == NULL)
         return T4_OK;
     check.hi = buffer_slice(&hi);
-    key_assign(&check.at, at(c));
+    buffer_assign(&check.at, at(c));
     status = count_range(r, &check);
     c->steps = check.steps;
     if (status == T4_OK && check.keys == 0)
-        key_assign(&c->at, at(&check));
+        buffer_assign(&c->at, at(&check));
     buffer_free(&check.at);
     buffer_free(&hi);
     return status;
@@ -277,7 +277,7 @@ skip_empty(struct mvcc_reader *r, struct mvcc_count *c)
     struct count_head head;
     t4_status status = count_head_read(r, &head);
 
-    key_assign(&empty.at, at(c));
+    buffer_assign(&empty.at, at(c));
     if (status == T4_OK)
         status = count_table(r, &head, &empty);
     for (uint32_t i = r->view->n; i-- > 0;)
@@ -288,11 +288,11 @@ skip_empty(struct mvcc_reader *r, struct mvcc_count *c)
                 memtable_version_at(k, (uint64_t)c->revision);
 
             if (empty.steps == 0 || (v != NULL && !(v->v.flags & VERSION_TOMBSTONE)))
-                key_assign(&empty.at, memtable_key_slice(k));
+                buffer_assign(&empty.at, memtable_key_slice(k));
             take_steps(&empty.steps, 1);
         }
     c->steps = empty.steps;
-    key_assign(&c->at, at(&empty));
+    buffer_assign(&c->at, at(&empty));
     buffer_free(&empty.at);
     return status;
 }
@@ -306,7 +306,7 @@ find_first(struct mvcc_reader *r, struct mvcc_count *c)
 
     if (status != T4_OK || !may_continue(c))
         return status;
-    key_assign(&lo, at(c));
+    buffer_assign(&lo, at(c));
     status = skip_remembered(r, c);
     for (uint64_t most = INTERVAL_KEYS; status == T4_OK && may_continue(c); most *= 2) {
         status = skip_empty(r, c);
@@ -372,7 +372,7 @@ mvcc_count(struct mvcc_reader *r, struct t4_slice lo, struct mvcc_count *c)
     r->overlay = NULL; /* what other readers will use must not depend on it */
     if (c->hi.len == 0)
         c->hi = KEYS_END;
-    key_assign(&c->at, lo);
+    buffer_assign(&c->at, lo);
     status = c->until_first ? find_first(r, c) : count_range(r, c);
     ASSERT(status != T4_OK || c->is_a_check || walk_agrees(r, lo, c));
     if (status == T4_OK && overlay != NULL)

@@ -9,6 +9,7 @@
  */
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/mvcc/mvcc_int.h"
 
@@ -101,17 +102,10 @@ sort_block(struct change_sum *s, const struct memtable_change *last,
 static int
 net_below(const struct sorted_changes *b, struct t4_slice ikey)
 {
-    uint32_t lo = 0, hi = BLOCK_CHANGES;
+    size_t n = partition_point(i, BLOCK_CHANGES,
+                               slice_compare(memtable_key_slice(b->at[i].key), ikey) < 0);
 
-    while (lo < hi) {
-        uint32_t middle = (lo + hi) / 2;
-
-        if (slice_compare(memtable_key_slice(b->at[middle].key), ikey) < 0)
-            lo = middle + 1;
-        else
-            hi = middle;
-    }
-    return lo > 0 ? b->at[lo - 1].net : 0;
+    return n > 0 ? b->at[n - 1].net : 0;
 }
 
 /* Adds the blocks at the head of the queue, and moves *last to the end of them. */

@@ -133,12 +133,12 @@ sum_part_of_flush(struct change_sum *s, const struct count_head *head, int64_t n
     struct chunk c;
     t4_status status;
 
-    key_assign(&at, s->lo);
+    buffer_assign(&at, s->lo);
     while ((status = chunk_of(s, head, newest, buffer_slice(&at), &c)) == T4_OK) {
         chunk_add(s, &c, s->lo, s->hi, &s->net);
         if (slice_compare(c.end, s->hi) >= 0)
             break;
-        key_assign(&at, c.end);
+        buffer_assign(&at, c.end);
         buffer_append_u8(&at, 0);
     }
     buffer_free(&at);

@@ -95,7 +95,7 @@ count_head_put(struct mvcc *m, const struct count_head *head)
 static void
 key_encode(struct buffer *out, uint64_t epoch, enum count_kind kind, struct t4_slice name)
 {
-    key_assign(out, PREFIX);
+    buffer_assign(out, PREFIX);
     put_u64be(buffer_reserve(out, 8), epoch);
     out->len += 8;
     buffer_append_u8(out, (uint8_t)kind);

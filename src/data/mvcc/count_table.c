@@ -8,6 +8,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/mvcc/mvcc_int.h"
 
@@ -41,7 +42,7 @@ group_find(struct mvcc_reader *r, const struct count_head *head, struct t4_slice
         g->first = KEYS_BEGIN;
         g->encoded = (struct byte_reader){0};
         group_append(g, KEYS_BEGIN, (struct interval){.changed = UNCOUNTED});
-        key_assign(&g->end, KEYS_END);
+        buffer_assign(&g->end, KEYS_END);
         return T4_OK;
     }
     status = count_record_seek(r, head->epoch, COUNT_TABLE, ikey, &record);
@@ -52,7 +53,7 @@ group_find(struct mvcc_reader *r, const struct count_head *head, struct t4_slice
         return status;
     if (slice_compare(g->first, ikey) > 0 || slice_compare(ikey, record.name) >= 0)
         return mvcc_note_damage(r->mvcc, T4_E_CORRUPT);
-    key_assign(&g->end, record.name);
+    buffer_assign(&g->end, record.name);
     return T4_OK;
 }
 
@@ -66,7 +67,7 @@ group_next(struct mvcc_reader *r, const struct count_head *head, struct group *g
         return status;
     if (!slice_equal(g->first, buffer_slice(&g->end)))
         return mvcc_note_damage(r->mvcc, T4_E_CORRUPT);
-    key_assign(&g->end, record.name);
+    buffer_assign(&g->end, record.name);
     return T4_OK;
 }
 
@@ -95,10 +96,7 @@ group_append(struct group *g, struct t4_slice first, struct interval interval)
 {
     if (g->n == 0)
         buffer_clear(&g->bytes);
-    if (g->n == g->capacity) {
-        g->capacity = 2 * g->capacity + GROUP_INTERVALS;
-        g->interval = mem_realloc(g->interval, g->capacity * sizeof *g->interval);
-    }
+    array_make_room(g->interval, g->n, g->capacity);
     interval.at = g->bytes.len;
     interval.length = first.len;
     buffer_append_slice(&g->bytes, first);

@@ -31,9 +31,9 @@ span_add(struct span *s, struct t4_slice lo, struct t4_slice hi)
     bool was_empty = is_empty(s);
 
     if (was_empty || slice_compare(lo, buffer_slice(&s->lo)) < 0)
-        key_assign(&s->lo, lo);
+        buffer_assign(&s->lo, lo);
     if (was_empty || slice_compare(hi, buffer_slice(&s->hi)) > 0)
-        key_assign(&s->hi, hi);
+        buffer_assign(&s->hi, hi);
 }
 
 static void
@@ -64,7 +64,7 @@ counts_free(struct counts *c)
 void
 counts_restart(struct counts *c)
 {
-    key_assign(&c->installed, KEYS_BEGIN);
+    buffer_assign(&c->installed, KEYS_BEGIN);
     span_add(&c->swept, KEYS_BEGIN, KEYS_END);
 }
 
@@ -77,7 +77,7 @@ mvcc_installed_below(struct mvcc *m, struct t4_slice ikey)
     if (slice_compare(ikey, buffer_slice(&c->installed)) <= 0)
         return;
     span_add(&c->swept, buffer_slice(&c->installed), ikey);
-    key_assign(&c->installed, ikey);
+    buffer_assign(&c->installed, ikey);
 }
 
 bool
@@ -249,7 +249,7 @@ end_piece(struct revising *p, struct interval *piece, struct interval *rest,
     rest->keys -= piece->keys;
     take_steps(&p->steps, (uint64_t)piece->load);
     *piece = (struct interval){0};
-    key_assign(&p->at, end);
+    buffer_assign(&p->at, end);
 }
 
 /* Walks from p->at towards `end`, and adds new intervals until the steps run out. */
@@ -278,7 +278,7 @@ cut(struct revising *p, struct interval *rest, struct t4_slice end)
         piece.changed = changed > piece.changed ? changed : piece.changed;
         piece.keys += exists;
         if (++piece.load == INTERVAL_KEYS)
-            key_assign(&last, ikey);
+            buffer_assign(&last, ikey);
     }
     if (status == T4_E_NOTFOUND)
         end_piece(p, &piece, rest, end);
@@ -300,18 +300,18 @@ revise_interval(struct revising *p, struct interval in, struct t4_slice first,
           (p->sweeps && in.load > 2 * in.keys))) {
         add(p, first, in);
         if (is_due)
-            key_assign(&p->at, end);
+            buffer_assign(&p->at, end);
         return T4_OK;
     }
     p->differs = true;
-    key_assign(&p->at, first);
+    buffer_assign(&p->at, first);
     status = cut(p, &in, reach);
     if (slice_compare(buffer_slice(&p->at), end) < 0) {
         in.load = LOAD_MAX + 1; /* so the next slice continues with it */
         add(p, buffer_slice(&p->at), in);
     }
     if (slice_equal(buffer_slice(&p->at), reach))
-        key_assign(&p->at, end);
+        buffer_assign(&p->at, end);
     return status;
 }
 
@@ -327,7 +327,7 @@ revise_group(struct revising *p, struct t4_slice ikey)
         status = revise_interval(p, p->old.interval[i], group_key(&p->old, i),
                                  group_key(&p->old, i + 1));
     take_steps(&p->steps, 1 + p->old.n / CHANGES_PER_STEP);
-    key_assign(&p->new.end, buffer_slice(&p->old.end));
+    buffer_assign(&p->new.end, buffer_slice(&p->old.end));
     return status;
 }
 
@@ -402,8 +402,8 @@ counts_work(struct mvcc *m, struct error *error)
     bool more_garbage = false, writes;
     t4_status status;
 
-    key_assign(&p.at, buffer_slice(&span->lo));
-    key_assign(&p.hi, buffer_slice(&span->hi));
+    buffer_assign(&p.at, buffer_slice(&span->lo));
+    buffer_assign(&p.hi, buffer_slice(&span->hi));
     mvcc_slice_clear(&m->job);
     status = revise(m, &p, &more_garbage);
     writes = status == T4_OK && m->job.n_ops > 0;
@@ -413,7 +413,7 @@ counts_work(struct mvcc *m, struct error *error)
         error_set(error, status, "cannot read the storage engine to count its keys: %s",
                   status_text(status));
     if (status == T4_OK) {
-        key_assign(&span->lo, buffer_slice(&p.at));
+        buffer_assign(&span->lo, buffer_slice(&p.at));
         c->flushed_changes = more_garbage;
     } else if (status == T4_E_NOSPACE) {
         /* The counts are still exact.  The compaction that makes room starts a sweep. */

@@ -23,7 +23,7 @@ ends_before(struct piece *p, struct t4_slice ikey, uint64_t stamp)
     record_key_encode(&p->key, ikey, stamp);
     if (slice_compare(buffer_slice(&p->key), p->slice->hi) < 0)
         return ++p->steps > PIECE_STEPS || p->bytes > PIECE_BYTES;
-    key_assign(&p->key, p->slice->hi);
+    buffer_assign(&p->key, p->slice->hi);
     return true;
 }
 
@@ -68,7 +68,7 @@ add_keys(struct piece *p, struct mvcc_reader *r, struct t4_slice lo, uint64_t lo
     }
     mvcc_scan_end(&p->scan);
     if (status == T4_E_NOTFOUND)
-        key_assign(&p->key, p->slice->hi);
+        buffer_assign(&p->key, p->slice->hi);
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
 
@@ -106,7 +106,7 @@ mvcc_digest(struct mvcc *m, const struct digest_slice *slice, uint64_t *sum,
     mvcc_read_end(&r);
     if (status == T4_OK) {
         *sum += p.sum;
-        key_assign(end, buffer_slice(&p.key));
+        buffer_assign(end, buffer_slice(&p.key));
     }
     buffer_free(&scratch);
     buffer_free(&p.key);

@@ -92,7 +92,7 @@ decode(struct t4_slice value, uint64_t flushed, struct engine_hash *h)
     sums_decode(&in, &h->swept);
     if (in.bad)
         return T4_E_CORRUPT;
-    key_assign(&h->position, slice_of(in.next, reader_left(&in)));
+    buffer_assign(&h->position, slice_of(in.next, reader_left(&in)));
     return T4_OK;
 }
 
@@ -145,7 +145,7 @@ hashing_load(struct mvcc *m, struct error *error)
     if (status == T4_OK && (h->state == HASH_UNREAD || stored.writes != h->hash.writes)) {
         hashing_reset(h);
         h->hash = stored;
-        key_assign(&h->stored_position, buffer_slice(&stored.position));
+        buffer_assign(&h->stored_position, buffer_slice(&stored.position));
     } else {
         buffer_free(&stored.position);
     }
@@ -282,7 +282,7 @@ hashing_write(struct mvcc *m, uint64_t flushed, struct error *error)
     buffer_free(&value);
     if (status == T4_OK) {
         m->hashing.hash = next;
-        key_assign(&m->hashing.stored_position, buffer_slice(&next.position));
+        buffer_assign(&m->hashing.stored_position, buffer_slice(&next.position));
     } else {
         m->hashing.state = HASH_AFTER_FAILURE;
     }

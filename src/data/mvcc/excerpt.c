@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/mvcc/mvcc_int.h"
 
@@ -46,17 +47,7 @@ excerpt_add(struct excerpt *e, struct t4_slice ikey)
 uint32_t
 excerpt_rank(const struct excerpt *e, struct t4_slice ikey)
 {
-    uint32_t lo = 0, hi = e->n;
-
-    while (lo < hi) {
-        uint32_t middle = (lo + hi) / 2;
-
-        if (slice_compare(excerpt_ikey(e, middle), ikey) < 0)
-            lo = middle + 1;
-        else
-            hi = middle;
-    }
-    return lo;
+    return partition_point(i, e->n, slice_compare(excerpt_ikey(e, i), ikey) < 0);
 }
 
 static bool
@@ -84,17 +75,7 @@ trim(struct buffer *b)
 static size_t
 position(const struct excerpts *cache, struct t4_slice ikey)
 {
-    size_t lo = 0, hi = cache->n;
-
-    while (lo < hi) {
-        size_t middle = (lo + hi) / 2;
-
-        if (ends_below(cache->all[middle], ikey))
-            lo = middle + 1;
-        else
-            hi = middle;
-    }
-    return lo;
+    return partition_point(i, cache->n, ends_below(cache->all[i], ikey));
 }
 
 /* [lock] */

@@ -18,7 +18,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "base/memory.h"
 #include "data/mvcc/mvcc_int.h"
 #include "format/entry.h"
 
@@ -298,8 +297,7 @@ collect_hidden(struct mvcc *m, struct t4_iter *it, struct buffer *next)
         uint64_t digest = digest_record(key, value);
         struct version newest;
 
-        buffer_clear(next);
-        buffer_append_slice(next, key);
+        buffer_assign(next, key);
         if (seen == m->options.flush_slice || mvcc_slice_full(m))
             break;
         if ((status = mvcc_record_decode(m, key, value, &newest)) != T4_OK)

@@ -134,7 +134,7 @@ bucket_of(const struct memtable *t, struct t4_slice ikey)
     return &t->bucket[hash_bytes(t->hash_seed, ikey.data, ikey.len) & t->hash_mask];
 }
 
-const struct memtable_key *
+static const struct memtable_key *
 memtable_find(const struct memtable *t, struct t4_slice ikey)
 {
     struct memtable_key *k;

@@ -119,7 +119,6 @@ memtable_version_at(const struct memtable_key *k, uint64_t stamp)
     return memtable_version_from(atomic_load_explicit(&k->newest, memory_order_acquire),
                                  stamp);
 }
-const struct memtable_key *memtable_find(const struct memtable *t, struct t4_slice ikey);
 /* [writer] Prefetches the nodes of up to MVCC_PREFETCH_MAX keys in one space. */
 void memtable_prefetch(const struct memtable *t, uint8_t space,
                        const struct t4_slice *key, uint32_t n);

@@ -9,7 +9,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/crc32c.h"
-#include "base/hash.h"
 #include "base/memory.h"
 #include "data/mvcc/mvcc_int.h"
 #include "format/entry.h"

@@ -142,14 +142,6 @@ uint64_t mvcc_flushed_index(struct mvcc *m);
 
 /* --- reading ------------------------------------------------------------------------ */
 
-/* Replaces the buffer's content with a key, which must not point into it. */
-static inline void
-key_assign(struct buffer *b, struct t4_slice key)
-{
-    buffer_clear(b);
-    buffer_append_slice(b, key);
-}
-
 struct mvcc_reader {
     struct mvcc *mvcc;
     struct mvcc_view *view;

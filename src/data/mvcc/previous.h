@@ -12,8 +12,6 @@
 #ifndef MVCC_PREVIOUS_H
 #define MVCC_PREVIOUS_H
 
-#include <stdatomic.h>
-
 #include "data/mvcc/mvcc.h"
 
 /* Start with zeros. */

@@ -67,7 +67,7 @@ request_window(const struct mvcc_walk *w, struct t4_iter *it)
             bytes += value.len;
         }
         if (~get_u64be(key.data + stem.len) <= w->stamp) /* it hides the older versions */
-            key_assign(&previous, stem);
+            buffer_assign(&previous, stem);
         status = engine_next(e, it, &key, &value);
     }
     request(&x);

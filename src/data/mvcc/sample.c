@@ -86,7 +86,7 @@ walk_all(struct sampler *s, struct t4_slice lo, struct t4_slice hi)
         }
     if (status == T4_OK) {
         rest = (struct stretch){.keys = 1, .bytes = size_of(ikey, &v)};
-        key_assign(&rest.key, ikey);
+        buffer_assign(&rest.key, ikey);
     }
     mvcc_walk_end(&walk);
     if (status == T4_OK)
@@ -114,8 +114,8 @@ read_first(struct sampler *s, struct t4_slice lo, struct t4_slice hi, bool *is_m
         buffer_clear(&s->label);
         s->sample->label(s->sample, user_key(ikey), &s->label);
         if (next->keys++ == 0) {
-            key_assign(&next->key, ikey);
-            key_assign(&next->label, buffer_slice(&s->label));
+            buffer_assign(&next->key, ikey);
+            buffer_assign(&next->label, buffer_slice(&s->label));
         }
         next->bytes += size_of(ikey, &v);
         *is_mixed = !slice_equal(buffer_slice(&next->label), buffer_slice(&s->label));
@@ -154,13 +154,13 @@ take_interval(struct sampler *s, struct t4_slice lo, struct t4_slice hi)
     if (status != T4_OK || is_mixed)
         return status == T4_OK ? walk_all(s, lo, hi) : status;
     if (stretch->keys == 0) {
-        key_assign(&stretch->label, buffer_slice(&next->label));
-        key_assign(&stretch->key, buffer_slice(&next->key));
-        key_assign(&s->start, lo);
+        buffer_assign(&stretch->label, buffer_slice(&next->label));
+        buffer_assign(&stretch->key, buffer_slice(&next->key));
+        buffer_assign(&s->start, lo);
     }
     stretch->keys += next->keys;
     stretch->bytes += next->bytes;
-    key_assign(&s->last, lo);
+    buffer_assign(&s->last, lo);
     return T4_OK;
 }
 
@@ -181,7 +181,7 @@ take_intervals(struct sampler *s, struct buffer *at, struct t4_slice hi)
             if (slice_compare(buffer_slice(at), end) >= 0)
                 continue;
             status = take_interval(s, buffer_slice(at), end);
-            key_assign(at, end);
+            buffer_assign(at, end);
         }
     }
     group_free(&g);
@@ -197,12 +197,12 @@ mvcc_sample(struct mvcc_reader *r, struct t4_slice key, struct t4_slice range_en
     t4_status status = T4_OK;
     int64_t keys = 0;
 
-    key_assign(&lo, KEYS_BEGIN);
+    buffer_assign(&lo, KEYS_BEGIN);
     buffer_append_slice(&lo, key);
     if (range_end.len == 1 && range_end.data[0] == 0) {
-        key_assign(&hi, KEYS_END);
+        buffer_assign(&hi, KEYS_END);
     } else {
-        key_assign(&hi, KEYS_BEGIN);
+        buffer_assign(&hi, KEYS_BEGIN);
         buffer_append_slice(&hi, range_end.len > 0 ? range_end : key);
         buffer_append(&hi, "", range_end.len == 0);
     }

@@ -103,7 +103,7 @@ check_slice(struct scan *s)
 
         if (key.len == 0 || order < 0 || (order == 0 && n > 0))
             return damaged(s, "its records are out of order");
-        key_assign(at, key);
+        buffer_assign(at, key);
         if (n == SLICE_RECORDS || bytes >= SLICE_BYTES)
             return check_batch(s);
         bytes += key.len + value.len;
@@ -240,7 +240,7 @@ advance(struct engine_hash *h, const struct engine_hash *found, struct sweep_sli
     *out = (struct sweep_slice){.records = found->swept.records - h->swept.records,
                                 .is_first = h->position.len == 0,
                                 .is_last = found->position.len == 0};
-    key_assign(&h->position, buffer_slice(&found->position));
+    buffer_assign(&h->position, buffer_slice(&found->position));
     h->newest = found->newest;
     h->swept = found->swept;
     if (out->is_last)
@@ -264,7 +264,7 @@ mvcc_sweep(struct mvcc *m, struct sweep_slice *out, struct error *error)
     if (status != T4_OK)
         return status;
     s.found = (struct engine_hash){.newest = h->newest, .swept = h->swept};
-    key_assign(&s.found.position, buffer_slice(&h->position));
+    buffer_assign(&s.found.position, buffer_slice(&h->position));
     status = mvcc_read_begin(m, &r);
     if (status == T4_OK)
         status = check_slice(&s);

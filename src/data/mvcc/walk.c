@@ -148,7 +148,7 @@ next_key(struct mvcc_walk *w)
             w->on |= 1u << i;
     }
     if (w->engine_on) {
-        key_assign(&w->current, min);
+        buffer_assign(&w->current, min);
         min = buffer_slice(&w->current);
     }
     if (min.data == NULL)

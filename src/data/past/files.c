@@ -7,6 +7,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/crc32c.h"
 #include "base/memory.h"
 #include "data/past/past_int.h"
@@ -86,13 +87,9 @@ past_run_open(struct past_view *v, const struct checkpoint_run *name,
 void
 past_run_close(struct past *p, struct past_run *run)
 {
-    struct past_run **link = &p->runs;
-
     if (run == NULL || --run->references > 0)
         return;
-    while (*link != run)
-        link = &(*link)->next;
-    *link = run->next;
+    list_remove(&p->runs, run, next);
     past_hold(p, &run->held, 0, NULL);
     run_index_free(&run->index);
     mem_free(run);
@@ -241,13 +238,9 @@ past_file_open(struct past_view *v, struct past_run *run, size_t which, bool who
 void
 past_file_close(struct past_file *f)
 {
-    struct past_file **link;
-
     if (f == NULL || --f->references > 0)
         return;
-    for (link = &f->past->files; *link != f; link = &(*link)->next)
-        continue;
-    *link = f->next;
+    list_remove(&f->past->files, f, next);
     past_hold(f->past, &f->held, 0, NULL);
     sst_close(f->sst);
     buffer_free(&f->tail);

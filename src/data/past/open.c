@@ -60,8 +60,7 @@ void
 past_span_add(struct past_span *s, struct t4_slice key)
 {
     if (s->key.len == 0 || slice_compare(key, buffer_slice(&s->key)) < 0) {
-        buffer_clear(&s->key);
-        buffer_append_slice(&s->key, key);
+        buffer_assign(&s->key, key);
     }
     if (slice_compare(key, buffer_slice(&s->range_end)) >= 0) {
         buffer_clear(&s->range_end);

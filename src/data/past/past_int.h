@@ -8,7 +8,6 @@
 
 #include "data/past/past.h"
 #include "data/sort/sort.h"
-#include "format/entry.h"
 #include "plugin/object/graft.h"
 
 struct past_run {

@@ -6,6 +6,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/past/past_int.h"
 
@@ -34,21 +35,14 @@ past_is_spent(const struct past *p, uint64_t began_ns)
 static int64_t
 last_wanted(const struct past_scan *s, int64_t revision)
 {
-    size_t lo = 0, hi = s->n_revisions;
+    size_t n;
 
     if (s->until.revision > 0 && s->until.revision < revision)
         revision = s->until.revision;
     if (s->n_revisions == 0)
         return revision;
-    while (lo < hi) {
-        size_t middle = lo + (hi - lo) / 2;
-
-        if (s->revisions[middle] <= revision)
-            lo = middle + 1;
-        else
-            hi = middle;
-    }
-    return lo > 0 ? s->revisions[lo - 1] : 0;
+    n = partition_point(i, s->n_revisions, s->revisions[i] <= revision);
+    return n > 0 ? s->revisions[n - 1] : 0;
 }
 
 static bool
@@ -176,18 +170,16 @@ struct attempt {
 
 /* A restore begins with an entry that records its caller, and has at most the eras. */
 static t4_status
-keep_attempt(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
+keep_attempt(void *arg, uint64_t, struct t4_slice bytes, struct error *error)
 {
     struct attempt *a = arg;
     struct byte_reader r = reader_of(bytes);
     struct entry e;
 
-    (void)index;
     a->past->bytes_read += bytes.len;
     if (entry_decode_head(&r, &e) && slice_equal(e.origin.name, slice_str("restore")) &&
         e.mutations == (eras_of_entry(&r, NULL) ? 1 : 0)) {
-        buffer_clear(&a->entry);
-        buffer_append_slice(&a->entry, bytes);
+        buffer_assign(&a->entry, bytes);
     }
     return past_check_cancelled(a->past, error);
 }
@@ -202,10 +194,9 @@ take_restore(struct scanner *n, const struct history_options *h,
     t4_status status = end.index > edge->index
                            ? history_read_after(h, edge, &end, keep_attempt, &a, error)
                            : T4_OK;
-    struct byte_reader r = reader_of(buffer_slice(&a.entry));
 
     if (a.entry.len > 0)
-        entry_decode_head(&r, &e);
+        entry_head(buffer_slice(&a.entry), &e);
     e.revision = edge[1].revision;
     e.time_ms = edge[1].time_ms;
     if (status == T4_OK)

@@ -212,8 +212,7 @@ past_get(struct past_view *v, struct t4_slice key, t4_kv *out, struct error *err
 {
     v->lo.len = 1; /* the space */
     buffer_append_slice(&v->lo, key);
-    buffer_clear(&v->ikey);
-    buffer_append_slice(&v->ikey, buffer_slice(&v->lo));
+    buffer_assign(&v->ikey, buffer_slice(&v->lo));
     buffer_append_u8(&v->lo, 0); /* the next possible key */
     v->current_layer = 0;
     v->below = v->stamp + 1;

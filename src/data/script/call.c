@@ -5,7 +5,6 @@
  */
 #include <inttypes.h>
 
-#include "base/env/env.h"
 #include "data/script/script_int.h"
 
 static enum etcd_error

@@ -9,9 +9,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "base/owned.h"
-#include "data/txn/request.h"
 #include "format/wire/failure.h"
 
 /* The keys in [lo, hi).  An empty hi means no upper bound. */
@@ -61,17 +61,7 @@ catalog_unref(struct catalog *c)
 static size_t
 position(const struct catalog *c, struct t4_slice key)
 {
-    size_t lo = 0, hi = c->n_records;
-
-    while (lo < hi) {
-        size_t middle = (lo + hi) / 2;
-
-        if (slice_compare(c->records[middle]->key, key) < 0)
-            lo = middle + 1;
-        else
-            hi = middle;
-    }
-    return lo;
+    return partition_point(i, c->n_records, slice_compare(c->records[i]->key, key) < 0);
 }
 
 static struct catalog_record *
@@ -367,15 +357,7 @@ trigger_covers(const struct declaration *trigger, struct t4_slice key)
 bool
 catalog_covers(const struct catalog *c, struct t4_slice key)
 {
-    size_t lo = 0, hi = c->n_spans;
+    size_t n = partition_point(i, c->n_spans, slice_compare(c->spans[i].lo, key) <= 0);
 
-    while (lo < hi) {
-        size_t middle = (lo + hi) / 2;
-
-        if (slice_compare(key, c->spans[middle].lo) < 0)
-            hi = middle;
-        else
-            lo = middle + 1;
-    }
-    return lo > 0 && is_below_end(&c->spans[lo - 1], key);
+    return n > 0 && is_below_end(&c->spans[n - 1], key);
 }

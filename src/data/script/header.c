@@ -9,7 +9,6 @@
 
 #include "base/env/text.h"
 #include "base/parse.h"
-#include "data/txn/request.h"
 #include "format/wire/failure.h"
 
 #define VALUE_MAX 64u

@@ -13,7 +13,6 @@
 
 #include "base/buffer.h"
 #include "base/error.h"
-#include "base/slice.h"
 
 #define SCRIPT_NAME_MAX 63u
 #define SCRIPT_SOURCE_MAX (256u << 10)

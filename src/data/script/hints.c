@@ -48,7 +48,7 @@ hint_for(struct t4_session *s, struct t4_slice from, uint64_t worth)
         if (s->hints[i].worth < h->worth)
             h = &s->hints[i];
     forget(h);
-    key_assign(&h->from, from);
+    buffer_assign(&h->from, from);
     return h;
 }
 
@@ -60,7 +60,7 @@ hint_note_gap(struct t4_session *s, struct t4_slice from, struct t4_slice end,
 
     if (h == NULL)
         return;
-    key_assign(&h->gap_end, end);
+    buffer_assign(&h->gap_end, end);
     h->worth += passed;
 }
 
@@ -72,7 +72,7 @@ hint_note_put(struct t4_session *s, struct t4_slice key)
 
         if (h->gap_end.len > 0 && slice_compare(key, buffer_slice(&h->from)) >= 0 &&
             slice_compare(key, buffer_slice(&h->gap_end)) < 0)
-            key_assign(&h->gap_end, key);
+            buffer_assign(&h->gap_end, key);
     }
 }
 

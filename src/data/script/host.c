@@ -258,7 +258,7 @@ collect_range(struct collector *c, struct t4_slice from, struct t4_slice to,
 
     while (check_read(s, txn_scan(s->work->txn, from, to, revision, collect, c)) &&
            c->skip_to.len > 0) {
-        key_assign(&next, c->skip_to);
+        buffer_assign(&next, c->skip_to);
         from = buffer_slice(&next);
         c->skip_to = NOTHING;
     }
@@ -637,13 +637,6 @@ host_lease_ttl(struct t4_session *s, int64_t id, int64_t *left, int64_t *granted
     return status;
 }
 
-static int
-by_key(const void *a, const void *b)
-{
-    return slice_compare(((const struct t4_row *)a)->key,
-                         ((const struct t4_row *)b)->key);
-}
-
 /* Collects the keys of a lease in order.  The script needs `access` to all of them. */
 static t4_status
 reach_lease(struct t4_session *s, uint32_t access, int64_t id, struct t4_row **rows,
@@ -668,7 +661,7 @@ reach_lease(struct t4_session *s, uint32_t access, int64_t id, struct t4_row **r
                    "lease %" PRId64 " has a key outside keys= in the module's header",
                    id);
     if (c.n > 1)
-        qsort(*rows, c.n, sizeof **rows, by_key);
+        qsort(*rows, c.n, sizeof **rows, slice_order);
     return status_of(s);
 }
 

@@ -18,7 +18,6 @@
 #include "data/script/manage.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "base/encode.h"
@@ -129,11 +128,8 @@ warn(struct change *c, const char *format, ...)
 {
     struct failure_report printable;
     char raw[512];
-    va_list ap;
 
-    va_start(ap, format);
-    vsnprintf(raw, sizeof raw, format, ap);
-    va_end(ap);
+    format_arguments(raw, format);
     /* The field must be UTF-8, whatever a source or a plugin supplies. */
     failure_set(&printable, CODE_UNKNOWN, "%s",
                 c->n_warnings < WARNINGS_MAX ? raw : "further warnings are not shown");
@@ -168,7 +164,6 @@ static void __attribute__((format(printf, 4, 5)))
 lack(struct change *c, uint8_t kind, struct t4_slice object, const char *format, ...)
 {
     char text[700];
-    va_list ap;
 
     if (c->lacks_text.len > LACKS_BYTES_MAX)
         return;
@@ -181,9 +176,7 @@ lack(struct change *c, uint8_t kind, struct t4_slice object, const char *format,
     }
     buffer_append_u8(&c->lacks, kind);
     buffer_append_counted(&c->lacks, object);
-    va_start(ap, format);
-    vsnprintf(text, sizeof text, format, ap);
-    va_end(ap);
+    format_arguments(text, format);
     if (c->lacks_text.len > 0)
         buffer_append_text(&c->lacks_text, "; ");
     if (c->dependent != NULL)
@@ -1230,9 +1223,8 @@ begin_change(struct script_work *w, const struct script_request *r, struct chain
 {
     struct env *env = w->runtime->options.env;
 
-    return (struct change){w,          r,
-                           w->catalog, catalog_ref(w->catalog),
-                           out,        .now_ms = env->wall_ns(env->state) / 1000000};
+    return (struct change){
+        w, r, w->catalog, catalog_ref(w->catalog), out, .now_ms = env_wall_ms(env)};
 }
 
 enum etcd_error

@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/encode.h"
 #include "base/env/env.h"
 #include "base/memory.h"
@@ -218,12 +219,9 @@ enum etcd_error
 runtime_leave(struct t4_session *s, enum etcd_error error)
 {
     struct script_runtime *rt = s->work->runtime;
-    struct t4_session **at = &rt->running;
 
     mutex_lock(&rt->lock);
-    while (*at != s)
-        at = &(*at)->next;
-    *at = s->next;
+    list_remove(&rt->running, s, next);
     if (s->work->ticket != NULL)
         s->work->ticket->session = NULL;
     if (s->interpreter != NULL) {

@@ -122,9 +122,6 @@ struct t4_slice abridged(struct t4_slice text);
 /* Has the caller this permission?  The answer is not a refusal, so nothing records it. */
 bool work_caller_may(struct script_work *w, uint32_t access, struct t4_slice key,
                      struct t4_slice range_end);
-/* The same for the module, and for `access` to all of its keys=. */
-bool work_caller_may_reach(struct script_work *w, uint32_t access,
-                           const struct script_module *m);
 /* False if a dry run must not show what this run of a trigger did. */
 bool work_shows_run(const struct t4_session *s);
 

@@ -208,7 +208,7 @@ tally_error(const struct t4_session *s)
     struct env *env = rt->options.env;
     struct failure_report stack, message;
     uint64_t now = posix_now_ns();
-    char version[24], count[24];
+    char count[24];
     struct script_tally *t;
     struct recent_error *e;
     bool logs;
@@ -226,7 +226,7 @@ tally_error(const struct t4_session *s)
     mem_free(e->message);
     e->message = mem_strdup(message.text);
     note_reach(e, s);
-    e->time_ms = env->wall_ns(env->state) / MILLISECOND;
+    e->time_ms = env_wall_ms(env);
     snprintf(count, sizeof count, "%" PRIu64, ++e->count);
     logs = !is_muted && now >= e->quiet_until_ns && runtime_may_log(rt);
     if (logs)
@@ -234,10 +234,9 @@ tally_error(const struct t4_session *s)
     mutex_unlock(&rt->lock);
     if (!logs)
         return;
-    snprintf(version, sizeof version, "%" PRIu64, s->module->version.number);
     LOG_WARN("a script has failed",
              s->item->is.kind == DECLARES_TRIGGER ? "trigger" : "function",
-             s->item->title, "version", version, "at",
+             s->item->title, "version", log_u64(s->module->version.number).text, "at",
              stack.text[0] != '\0' ? stack.text : "unknown", "reason", reason_for_log(s),
              "count", count, NULL);
 }

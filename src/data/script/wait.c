@@ -77,7 +77,7 @@ add_hull(struct byte_reader reads, struct chain *out)
             continue;
         if (end.len == 0 || range_is_open(r.end) ||
             slice_compare(is_single ? r.key : r.end, buffer_slice(&end)) >= 0) {
-            key_assign(&end, is_single ? r.key : r.end);
+            buffer_assign(&end, is_single ? r.key : r.end);
             if (is_single)
                 buffer_append_u8(&end, 0);
         }

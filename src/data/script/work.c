@@ -57,7 +57,7 @@ work_charge(struct script_work *w, size_t key_bytes, size_t value_bytes)
 struct t4_slice
 abridged(struct t4_slice text)
 {
-    return slice_of(text.data, text.len < QUOTED_MAX ? text.len : QUOTED_MAX);
+    return slice_cut(text, QUOTED_MAX);
 }
 
 const char *
@@ -81,7 +81,8 @@ work_caller_may(struct script_work *w, uint32_t access, struct t4_slice key,
            ETCD_OK;
 }
 
-bool
+/* The same for the module, and for `access` to all of its keys=. */
+static bool
 work_caller_may_reach(struct script_work *w, uint32_t access,
                       const struct script_module *m)
 {
@@ -139,8 +140,7 @@ work_add_field(struct buffer *out, uint32_t field, struct chain *message)
 {
     buffer_append_varint(out, field << 3 | 2);
     buffer_append_varint(out, message->length);
-    chain_copy(message, buffer_reserve(out, message->length));
-    out->len += message->length;
+    chain_flatten(message, out);
     chain_free(message);
 }
 

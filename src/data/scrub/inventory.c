@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/scrub/inventory_int.h"
 #include "format/archive.h"
@@ -20,22 +21,14 @@
 
 #define RAW_SLOTS_MAX 100000u /* there are 64 or so, unless archives fail */
 
-struct objectlog *
+/* A handle for any database of the family. */
+static struct objectlog *
 scrub_open_folder(const struct scrub_options *o, struct branch_folder folder)
 {
     return objectlog_new(
         &(struct objectlog_options){.env = o->env,
                                     .store = object_view(o->store, folder),
                                     .timeout_ns = o->timeout_ns});
-}
-
-void
-scrub_close_folder(struct objectlog *log)
-{
-    struct object_store *view = objectlog_options(log)->store;
-
-    objectlog_close(log);
-    object_close(view);
 }
 
 /* --- one object --------------------------------------------------------------------- */
@@ -110,7 +103,7 @@ scrub_get_hint(const struct scrub_options *o, struct branch_folder folder,
             status = objectlog_fetch(log, MANIFEST_KEY, OBJECT_TEXT_MAX, out, error);
         buffer_clear(out);
     }
-    scrub_close_folder(log);
+    objectlog_close_with_view(log);
     return status == T4_E_NOTFOUND || status == T4_E_CORRUPT ? T4_OK : status;
 }
 
@@ -167,7 +160,7 @@ fetch_hashed(struct inventory *v, const struct store_damage *d, uint64_t term,
     CHECK(object_ancestry(v->options->store, &a, &v->error) == T4_OK);
     owner = scrub_open_folder(v->options, ancestry_owner(a, term));
     is_there = fetch(v, term > ancestry_inherited(a) ? v->log : owner, d, limit);
-    scrub_close_folder(owner);
+    objectlog_close_with_view(owner);
     return is_there && require(v, d, sha256_is(buffer_slice(&v->object), sha256));
 }
 
@@ -232,7 +225,6 @@ inventory_read(struct inventory *v, const struct item *item)
         memcpy(&d, v->runs.data + item->run * sizeof d, sizeof d);
     d.kind = item->kind;
     d.is_needed = item->is_needed;
-    d.file = item->file;
     memcpy(d.key, item->key, sizeof d.key);
     if (sst_key_parse(slice_str(d.key), sha256, &term, &index))
         fetch_hashed(v, &d, term, sha256, STORE_OBJECT_MAX);
@@ -245,24 +237,18 @@ inventory_read(struct inventory *v, const struct item *item)
 
 /* --- the items ---------------------------------------------------------------------- */
 
-/* An item begins with its key. */
-static int
-by_key(const void *a, const void *b)
-{
-    return strcmp(a, b);
-}
-
 static struct item *
 find_item(const struct inventory *v, size_t n_sorted, const char *key)
 {
-    return n_sorted > 0 ? bsearch(key, v->item, n_sorted, sizeof *v->item, by_key) : NULL;
+    return n_sorted > 0 ? bsearch(key, v->item, n_sorted, sizeof *v->item, text_order)
+                        : NULL;
 }
 
 static void
 sort_items(struct inventory *v)
 {
     if (v->n > 0)
-        qsort(v->item, v->n, sizeof *v->item, by_key);
+        qsort(v->item, v->n, sizeof *v->item, text_order);
 }
 
 static void
@@ -270,21 +256,17 @@ add_item(struct inventory *v, const struct item *item)
 {
     if (!item->is_needed && !v->with_history)
         return;
-    if (v->n == v->capacity) {
-        v->capacity = v->capacity * 3 / 2 + 16;
-        v->item = mem_realloc(v->item, v->capacity * sizeof *item);
-    }
+    array_make_room(v->item, v->n, v->capacity);
     v->item[v->n++] = *item;
 }
 
 static t4_status
-note_listed(void *inventory, struct t4_slice key, const struct t4_object_info *info)
+note_listed(void *inventory, struct t4_slice key, const struct t4_object_info *)
 {
     struct inventory *v = inventory;
     char text[SCRUB_KEY_BYTES];
     struct item *item;
 
-    (void)info;
     snprintf(text, sizeof text, "%.*s", (int)key.len, (const char *)key.data);
     if ((item = find_item(v, v->n, text)) != NULL)
         item->is_listed = true;
@@ -365,7 +347,7 @@ read_descent(struct inventory *v)
             scrub_open_folder(v->options, ancestry_owner(&a, ancestry_inherited(&a)));
 
         read_registry(v, parent, true);
-        scrub_close_folder(parent);
+        objectlog_close_with_view(parent);
     }
     ancestry_free(&a);
     return is_known;
@@ -418,7 +400,7 @@ read_shared(struct inventory *v)
         memset(v->object.data, 0, v->object.len);
     if (v->options->is_tenant && object_folder(v->options->store).id == 0)
         fetch(v, root, RECORD(FLEET_KEY), OBJECT_TEXT_MAX);
-    scrub_close_folder(root);
+    objectlog_close_with_view(root);
     return has_names;
 }
 
@@ -466,8 +448,8 @@ add_run(struct inventory *v, const struct store_damage *d, uint64_t inherited)
     if (!fetch_hashed(v, d, d->run.term, d->run.sha256, RUN_OBJECT_MAX) ||
         !judge(v, d, run_index_decode(buffer_slice(&v->object), &run, &v->error)))
         return;
-    for (; item.file < run.n; item.file++) {
-        const struct run_sst *file = &run.sst[item.file];
+    for (size_t k = 0; k < run.n; k++) {
+        const struct run_sst *file = &run.sst[k];
 
         sst_key(item.key, file->info.sha256, file->term, file->index);
         item.is_inherited = file->term <= inherited;
@@ -483,7 +465,7 @@ static void
 add_checkpoint(struct inventory *v, const struct checkpoint_name *name,
                uint64_t inherited)
 {
-    struct store_damage d = {.kind = DAMAGED_CHECKPOINT, .checkpoint = *name};
+    struct store_damage d = {.kind = DAMAGED_CHECKPOINT};
     struct checkpoint_object c;
 
     checkpoint_key(d.key, name->term, name->revision, name->index);
@@ -557,7 +539,7 @@ add_checkpoints(struct inventory *v, const struct ancestry *a)
             v->options, ancestry_owner(a, i < a->n ? a->step[i].term : UINT64_MAX));
 
         list_files(v, owner);
-        scrub_close_folder(owner);
+        objectlog_close_with_view(owner);
     }
     examine_inherited(v);
 }
@@ -700,7 +682,7 @@ inventory_free(struct inventory *v)
 {
     if (v == NULL)
         return;
-    scrub_close_folder(v->log);
+    objectlog_close_with_view(v->log);
     registry_free(&v->registry);
     buffer_free(&v->runs);
     mem_free(v->item);

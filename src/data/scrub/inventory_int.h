@@ -14,7 +14,7 @@ struct item {
     char key[SCRUB_KEY_BYTES];
     enum damaged_kind kind;
     bool is_needed, is_listed, is_inherited;
-    uint32_t run, file; /* of a file: an index of inventory.runs, and its number there */
+    uint32_t run; /* of a file: an index of inventory.runs */
 };
 
 struct fault {
@@ -51,10 +51,6 @@ struct inventory *inventory_take(const struct scrub_options *options, bool with_
 void inventory_read(struct inventory *v, const struct item *item);
 void inventory_free(struct inventory *v); /* accepts NULL */
 
-/* A handle for any database of the family. */
-struct objectlog *scrub_open_folder(const struct scrub_options *options,
-                                    struct branch_folder folder);
-void scrub_close_folder(struct objectlog *log);
 /* A hint that is missing, damaged, or refused although the manifest is not, is empty. */
 t4_status scrub_get_hint(const struct scrub_options *options, struct branch_folder folder,
                          const char *key, struct buffer *out, struct error *error);

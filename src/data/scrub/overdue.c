@@ -72,7 +72,7 @@ scrub_duty_note(struct scrub_duty *d, const struct scrub_options *o, bool may_wr
     object_work_in_background(true);
     if (!d->is_loaded)
         load_duty(d, o);
-    ms = o->env->wall_ns(o->env->state) / MILLISECOND;
+    ms = env_wall_ms(o->env);
     if (distance(ms, d->now.seen_ms) > patience_ms / 2)
         d->now.since_ms = ms;
     d->now.seen_ms = ms;

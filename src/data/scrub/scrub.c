@@ -8,6 +8,7 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "data/scrub/inventory_int.h"
 #include "format/unreadable.h"
 #include "plugin/object/guest.h"
@@ -39,18 +40,6 @@ struct scrub {
     uint64_t finished_ms, bytes;
     char after[SCRUB_KEY_BYTES];
 };
-
-static uint64_t
-least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static uint64_t
-wall_ms(const struct scrub *s)
-{
-    return s->options.env->wall_ns(s->options.env->state) / MILLISECOND;
-}
 
 static const struct fault *
 faults_of(const struct scrub *s, size_t *n)
@@ -164,7 +153,7 @@ save(struct scrub *s)
     const struct fault *f = faults_of(s, &n);
 
     memcpy(r.after, s->after, sizeof r.after);
-    for (; r.n < least(n, SCRUB_SUSPECTS_MAX); r.n++)
+    for (; r.n < smaller(n, SCRUB_SUSPECTS_MAX); r.n++)
         memcpy(r.suspect[r.n], f[r.n].suspect, SCRUB_KEY_BYTES);
     for (size_t at = 0; at < s->suspects.len && r.n < SCRUB_SUSPECTS_MAX;
          at += SCRUB_KEY_BYTES)
@@ -283,12 +272,13 @@ schedule(struct scrub *s, struct series *series)
             strikes = f[i].strikes;
     series->pause_ns = strikes <= STRIKES
                            ? CONFIRM_NS
-                           : least(2 * series->pause_ns, is_needed ? MINUTE : HOUR);
-    series->due_ns = is_needed && interval > 0 ? now + least(interval, HOUR) : UINT64_MAX;
+                           : smaller(2 * series->pause_ns, is_needed ? MINUTE : HOUR);
+    series->due_ns =
+        is_needed && interval > 0 ? now + smaller(interval, HOUR) : UINT64_MAX;
     if (strikes < STRIKES)
         series->due_ns = now + CONFIRM_NS;
     else if (strikes != UINT32_MAX)
-        series->due_ns = least(series->due_ns, now + series->pause_ns);
+        series->due_ns = smaller(series->due_ns, now + series->pause_ns);
 }
 
 /* Reads what no listing shows, and what was wrong before.  The caller frees the result. */
@@ -320,7 +310,8 @@ check(struct scrub *s, struct series *series)
 static uint64_t
 pass_at(const struct scrub *s, uint64_t now)
 {
-    uint64_t interval_ms = s->options.set.interval_ns / MILLISECOND, ms = wall_ms(s);
+    uint64_t interval_ms = s->options.set.interval_ns / MILLISECOND,
+             ms = env_wall_ms(s->options.env);
     /* A time in the future must not put it off for ever. */
     uint64_t age_ms = ms > s->finished_ms ? ms - s->finished_ms : s->finished_ms - ms;
 
@@ -349,7 +340,7 @@ read_next(struct scrub *s, struct inventory *v)
     if (s->next == v->n) {
         s->pass = NULL;
         s->after[0] = '\0';
-        s->finished_ms = wall_ms(s);
+        s->finished_ms = env_wall_ms(s->options.env);
         s->must_save = true;
         return;
     }
@@ -363,7 +354,7 @@ read_next(struct scrub *s, struct inventory *v)
             suspect(s, f->suspect))
             s->needed.due_ns = s->all.due_ns = 0;
     s->must_save |= env_now_ns(s->options.env) - s->saved_ns >=
-                    least(MINUTE, s->options.set.interval_ns);
+                    smaller(MINUTE, s->options.set.interval_ns);
 }
 
 /* --- the interface ------------------------------------------------------------------ */
@@ -422,7 +413,7 @@ work(struct scrub *s, uint64_t now)
     if (status == T4_OK || *failing_ns == 0)
         *failing_ns = status == T4_OK ? 0 : now;
     s->retry_pause_ns =
-        status == T4_OK ? 0 : least(2 * s->retry_pause_ns + CONFIRM_NS, MINUTE);
+        status == T4_OK ? 0 : smaller(2 * s->retry_pause_ns + CONFIRM_NS, MINUTE);
     s->retry_ns = env_now_ns(s->options.env) + s->retry_pause_ns;
     if (s->retry_pause_ns > MINUTE / 2 && s->retry_pause_ns < MINUTE) /* once */
         LOG_WARN("cannot scrub the object store; trying again", "reason",
@@ -499,7 +490,7 @@ scrub_step(struct scrub *s, struct scrub_view *out)
     out->bytes = s->bytes;
     now = env_now_ns(s->options.env);
     out->is_stuck = is_stuck(s, now);
-    at = least(least(needed_at(s), all_at(s)), within_rate(s, pass_at(s, now)));
+    at = smaller(smaller(needed_at(s), all_at(s)), within_rate(s, pass_at(s, now)));
     if (at < s->retry_ns)
         at = s->retry_ns;
     return at == UINT64_MAX ? at : at > now ? at - now : 0;

@@ -237,8 +237,7 @@ count_keys(struct versions *vs, uint64_t *keys, struct error *error)
             slice_equal(ikey, buffer_slice(&vs->ikey)))
             continue;
         *keys += flag.data[0] == 0;
-        buffer_clear(&vs->ikey);
-        buffer_append_slice(&vs->ikey, ikey);
+        buffer_assign(&vs->ikey, ikey);
     }
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }

@@ -52,9 +52,8 @@ not_a_database(const char *what, const char *hint, struct error *error)
 }
 
 static void
-ignore(void *arg, const char *name)
+ignore(void *, const char *)
 {
-    (void)arg, (void)name;
 }
 
 t4_status

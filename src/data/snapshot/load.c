@@ -15,9 +15,9 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/encode.h"
 #include "base/env/task.h"
@@ -177,10 +177,7 @@ read_leases(struct load *l, struct error *error)
                              "the lease %016" PRIx64 " has a time to live of %" PRId64
                              " s, which is not valid",
                              (uint64_t)r.id, r.ttl);
-        if (l->n_leases == l->lease_capacity) {
-            l->lease_capacity = l->lease_capacity * 2 + 64;
-            l->lease = mem_realloc(l->lease, l->lease_capacity * sizeof *l->lease);
-        }
+        array_make_room(l->lease, l->n_leases, l->lease_capacity);
         l->lease[l->n_leases++] = r;
     }
     return status == T4_E_NOTFOUND ? T4_OK : status;
@@ -581,10 +578,8 @@ merge_records(struct load *l, bool *is_void, struct error *error)
 
     if (l->ahead_key.len == 0)
         return T4_E_NOTFOUND;
-    buffer_clear(&l->version_key);
-    buffer_append_slice(&l->version_key, l->ahead_key);
-    buffer_clear(&l->version_value);
-    buffer_append_slice(&l->version_value, l->ahead_value);
+    buffer_assign(&l->version_key, l->ahead_key);
+    buffer_assign(&l->version_value, l->ahead_value);
     is_deleted = version_of(l->ahead_value).flags & VERSION_TOMBSTONE;
     while (status == T4_OK && slice_equal(l->ahead_key, buffer_slice(&l->version_key))) {
         *is_void = is_deleted && version_of(l->ahead_value).version == 1;
@@ -611,8 +606,7 @@ next_version(struct load *l, struct t4_slice *key, struct t4_slice *value,
         return error_set(error, T4_E_INTERNAL, "a record that was just made is damaged");
     if (slice_equal(ikey, buffer_slice(&l->current)))
         return T4_OK;
-    buffer_clear(&l->current);
-    buffer_append_slice(&l->current, ikey);
+    buffer_assign(&l->current, ikey);
     return note_attachment(l, ikey, *value, error);
 }
 

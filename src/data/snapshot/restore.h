@@ -16,7 +16,6 @@
 
 #include "base/env/env.h"
 #include "data/checkpoint/checkpoint.h"
-#include "format/codec/codec.h"
 
 struct snapshot_file;
 

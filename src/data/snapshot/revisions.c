@@ -94,8 +94,7 @@ read_slice(struct revisions *h, struct mvcc_reader *reader, struct error *error)
             break;
         looked++;
         if (!slice_equal(ikey, buffer_slice(&h->key))) {
-            buffer_clear(&h->key);
-            buffer_append_slice(&h->key, ikey);
+            buffer_assign(&h->key, ikey);
             h->newer = 0;
         }
         for (; status == T4_OK && looked < h->options.slice; looked++) {

@@ -8,7 +8,6 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/crc32c.h"
 #include "base/json_writer.h"
@@ -59,8 +58,7 @@ static void
 append_message_field(struct buffer *out, uint8_t field, struct t4_slice message)
 {
     buffer_append_u8(out, (uint8_t)(field << 3 | 2));
-    buffer_append_varint(out, message.len);
-    buffer_append_slice(out, message);
+    buffer_append_counted(out, message);
 }
 
 static void
@@ -461,22 +459,20 @@ add(struct hashing *h, struct t4_slice s)
 }
 
 static t4_status
-hash_bucket(void *arg, const char *name, struct error *error)
+hash_bucket(void *arg, const char *name, struct error *)
 {
     struct hashing *h = arg;
 
-    (void)error;
     add(h, slice_str(name));
     h->in_meta = strcmp(name, BUCKET_META) == 0;
     return T4_OK;
 }
 
 static t4_status
-hash_put(void *arg, struct t4_slice key, struct t4_slice value, struct error *error)
+hash_put(void *arg, struct t4_slice key, struct t4_slice value, struct error *)
 {
     struct hashing *h = arg;
 
-    (void)error;
     if (h->in_meta && (slice_equal(key, slice_str(META_CONSISTENT_INDEX)) ||
                        slice_equal(key, slice_str(META_STORAGE_VERSION)) ||
                        slice_equal(key, slice_str(META_TERM))))

@@ -13,7 +13,6 @@
 #ifndef SORT_SORT_H
 #define SORT_SORT_H
 
-#include "base/bounds.h"
 #include "base/env/env.h"
 #include "format/sst/sst.h"
 

@@ -16,6 +16,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/txn/txn_int.h"
 #include "format/wire/fields.h"
@@ -249,10 +250,7 @@ branch_of(const struct txn_request *r, bool taken, uint32_t *n)
 static void
 extend_path(struct txn *t, bool taken)
 {
-    if (t->n_path == t->path_capacity) {
-        t->path_capacity = t->path_capacity == 0 ? 16 : t->path_capacity * 2;
-        t->path = mem_realloc(t->path, t->path_capacity * sizeof *t->path);
-    }
+    array_make_room(t->path, t->n_path, t->path_capacity);
     t->path[t->n_path++] = taken;
 }
 
@@ -522,10 +520,7 @@ txn_attached_keys(struct txn *t, int64_t lease, struct t4_slice **keys, size_t *
         if (!budget_delete(t->budget,
                            2 * write_memory(ikey.len))) /* with its attachment */
             break;
-        if (*n == capacity) {
-            capacity = capacity == 0 ? 16 : capacity * 2;
-            *keys = mem_realloc(*keys, capacity * sizeof **keys);
-        }
+        array_make_room(*keys, *n, capacity);
         (*keys)[(*n)++] =
             txn_keep(t, slice_of(ikey.data + sizeof lo, ikey.len - sizeof lo));
     }

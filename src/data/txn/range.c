@@ -12,6 +12,7 @@
  */
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/txn/page.h"
 #include "data/txn/txn_int.h"
@@ -152,10 +153,7 @@ found_add(struct found_keys *f, const struct key_value *kv, int32_t target)
 {
     struct found *new;
 
-    if (f->n == f->capacity) {
-        f->capacity = f->capacity == 0 ? 64 : f->capacity * 2;
-        f->found = mem_realloc(f->found, f->capacity * sizeof *f->found);
-    }
+    array_make_room(f->found, f->n, f->capacity);
     new = &f->found[f->n++];
     new->kv = *kv;
     new->position = f->added++;
@@ -551,7 +549,7 @@ chunk_walk(struct range_walk *walk, const struct range_request *r, size_t max_by
 
         chunk_key(r, &kv, p, out);
         if (out->length >= max_bytes || --max_keys == 0) {
-            key_assign(&p->next, key);
+            buffer_assign(&p->next, key);
             buffer_append_u8(&p->next, 0);
             return;
         }

@@ -42,9 +42,9 @@ count_ahead(struct range_walk *w, bool until_first)
     struct buffer lo = {0};
 
     if (w->walk.reader == NULL) {
-        key_assign(&lo, w->range.lo.s);
+        buffer_assign(&lo, w->range.lo.s);
     } else {
-        key_assign(&lo, w->walk.ikey);
+        buffer_assign(&lo, w->walk.ikey);
         buffer_append_u8(&lo, 0);
     }
     w->status = mvcc_count(w->reader, buffer_slice(&lo), &c);
@@ -93,7 +93,7 @@ range_walk_skip_through(struct range_walk *w, struct t4_slice ikey)
 {
     struct buffer lo = {0};
 
-    key_assign(&lo, ikey);
+    buffer_assign(&lo, ikey);
     buffer_append_u8(&lo, 0);
     start_at(w, buffer_slice(&lo));
     buffer_free(&lo);
@@ -108,7 +108,7 @@ range_walk_count_rest(struct range_walk *w, struct buffer *next)
         return 0;
     c = count_ahead(w, false);
     if (w->gave_up && next != NULL)
-        key_assign(next, slice_of(c.at.data + 1, c.at.len - 1));
+        buffer_assign(next, slice_of(c.at.data + 1, c.at.len - 1));
     buffer_free(&c.at);
     return c.keys;
 }

@@ -9,7 +9,6 @@
 #ifndef TXN_REQUEST_H
 #define TXN_REQUEST_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"
@@ -80,47 +79,5 @@ struct operation {
         struct txn_request txn;
     };
 };
-
-/*
- * Range ends as in etcd: empty means the single key, one zero byte means no upper bound,
- * and anything else is an exclusive end.
- */
-static inline bool
-range_is_single(struct t4_slice range_end)
-{
-    return range_end.len == 0;
-}
-
-static inline bool
-range_is_open(struct t4_slice range_end)
-{
-    return range_end.len == 1 && range_end.data[0] == 0;
-}
-
-static inline bool
-range_contains(struct t4_slice first, struct t4_slice range_end, struct t4_slice key)
-{
-    if (range_is_single(range_end))
-        return slice_equal(first, key);
-    return slice_compare(first, key) <= 0 &&
-           (range_is_open(range_end) || slice_compare(key, range_end) < 0);
-}
-
-/* The range end for a prefix.  `room` needs prefix.len bytes, and at least one. */
-static inline struct t4_slice
-range_prefix_end(struct t4_slice prefix, uint8_t *room)
-{
-    size_t n = prefix.len;
-
-    while (n > 0 && prefix.data[n - 1] == 0xff)
-        n--;
-    if (n == 0) { /* the prefix has no successor, so the range is unbounded */
-        room[0] = 0;
-        return slice_of(room, 1);
-    }
-    memcpy(room, prefix.data, n);
-    room[n - 1]++;
-    return slice_of(room, n);
-}
 
 #endif

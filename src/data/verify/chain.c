@@ -9,7 +9,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "data/verify/verify_int.h"
@@ -24,11 +23,8 @@ t4_status
 walk_wrong(struct walk *w, const char *key, struct error *error, const char *format, ...)
 {
     char what[WHAT_BYTES / 2];
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(what, sizeof what, format, args);
-    va_end(args);
+    format_arguments(what, format);
     w->failed = true;
     w->knows_compacted = false; /* the walk may have missed a compaction */
     if (w->quiet)

@@ -3,9 +3,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "base/usage/workers.h"
 #include "data/verify/verify_int.h"
@@ -184,19 +184,10 @@ struct pages {
     uint64_t told_unknown;
 };
 
-static void *
-grown(void *at, size_t n, size_t *capacity, size_t size)
-{
-    if (n < *capacity)
-        return at;
-    *capacity = *capacity > 0 ? 2 * *capacity : 256;
-    return mem_realloc(at, *capacity * size);
-}
-
 static void
 add_object(struct listing *l, const struct listed *o)
 {
-    l->object = grown(l->object, l->n, &l->capacity, sizeof *l->object);
+    array_make_room(l->object, l->n, l->capacity);
     l->object[l->n++] = *o;
 }
 
@@ -246,12 +237,11 @@ take_key(void *arg, struct t4_slice key, const struct t4_object_info *info)
         verify_phase(p->v, "listing");
     task_advance(p->v->task, TASK_OBJECTS, 1);
     if (slot_key_parse(key, &slot)) {
-        l->slot = grown(l->slot, l->n_slots, &l->slot_capacity, sizeof *l->slot);
+        array_make_room(l->slot, l->n_slots, l->slot_capacity);
         l->slot[l->n_slots++] = slot;
         buffer_append(&l->slot_bytes, &info->length, sizeof info->length);
     } else if (archive_key_parse(key, &a.first, &a.last)) {
-        l->archive =
-            grown(l->archive, l->n_archives, &l->archive_capacity, sizeof *l->archive);
+        array_make_room(l->archive, l->n_archives, l->archive_capacity);
         l->archive[l->n_archives++] = a;
     } else if (sst_key_parse(key, o.sha256, &o.term, &o.index)) {
         o.kind = KIND_FILE;

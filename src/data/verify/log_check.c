@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/verify/verify_int.h"
 
@@ -109,29 +110,13 @@ check_held(struct log_walk *l, struct error *error)
  * ------------------------------------------------------------
  */
 
-static int
-by_slot(const void *a, const void *b)
-{
-    const struct place_mark *x = a, *y = b;
-
-    return x->slot < y->slot ? -1 : x->slot > y->slot;
-}
-
 static const struct place_mark *
 find_mark(const struct verify *v, uint64_t slot)
 {
     struct place_mark key = {.slot = slot};
 
-    return v->n_marks > 0 ? bsearch(&key, v->mark, v->n_marks, sizeof *v->mark, by_slot)
+    return v->n_marks > 0 ? bsearch(&key, v->mark, v->n_marks, sizeof *v->mark, u64_order)
                           : NULL;
-}
-
-static bool
-is_no_hash(const uint8_t hash[HASH_BYTES])
-{
-    static const uint8_t zeros[HASH_BYTES];
-
-    return memcmp(hash, zeros, HASH_BYTES) == 0;
 }
 
 /* A restore before the oldest checkpoint is no longer listed. */
@@ -202,7 +187,7 @@ check_claim(struct log_walk *l, const struct claim *c, struct error *error)
                           ": its newest segments are missing",
                           c->place.next_slot, l->walk.at.next_slot);
     }
-    if (c->place.last_index == 0 && !is_no_hash(c->place.hash))
+    if (c->place.last_index == 0 && !bytes_are_zero(c->place.hash, HASH_BYTES))
         what = "names a place without an entry, but with a hash";
     else
         what = place_misfit(v, c, m);
@@ -233,7 +218,7 @@ make_marks(struct verify *v, const struct log_walk *l)
         v->mark[v->n_marks++].slot = v->listing.archive[i].last + 1;
     }
     if (v->n_marks > 0)
-        qsort(v->mark, v->n_marks, sizeof *v->mark, by_slot);
+        qsort(v->mark, v->n_marks, sizeof *v->mark, u64_order);
     for (size_t i = 0; i < v->n_marks; i++)
         if (n == 0 || v->mark[n - 1].slot != v->mark[i].slot)
             v->mark[n++] = v->mark[i];

@@ -12,8 +12,8 @@
  */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "data/verify/verify_int.h"
 #include "format/site.h"
@@ -24,10 +24,7 @@ log_claim(struct log_walk *l, const struct chain_floor *place, const char *key,
 {
     struct claim *c;
 
-    if (l->n_claims == l->claim_capacity) {
-        l->claim_capacity = 2 * l->claim_capacity + 64;
-        l->claim = mem_realloc(l->claim, l->claim_capacity * sizeof *l->claim);
-    }
+    array_make_room(l->claim, l->n_claims, l->claim_capacity);
     c = &l->claim[l->n_claims++];
     *c = (struct claim){.place = *place, .checkpoint = checkpoint};
     memcpy(c->key, key, strlen(key) + 1);
@@ -36,16 +33,8 @@ log_claim(struct log_walk *l, const struct chain_floor *place, const char *key,
 bool
 listing_has_slot(const struct listing *l, uint64_t slot, size_t *at)
 {
-    size_t low = 0, high = l->n_slots;
+    size_t low = partition_point(i, l->n_slots, l->slot[i] < slot);
 
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-
-        if (l->slot[middle] < slot)
-            low = middle + 1;
-        else
-            high = middle;
-    }
     if (at != NULL)
         *at = low;
     return low < l->n_slots && l->slot[low] == slot;
@@ -156,10 +145,7 @@ hold_slots(struct log_walk *l, const struct archive *a)
     for (size_t i = 0; i < a->n; i++) {
         if (!a->slot[i].skipped && !listing_has_slot(&v->listing, a->slot[i].slot, NULL))
             continue;
-        if (l->n_held == l->held_capacity) {
-            l->held_capacity = 2 * l->held_capacity + 64;
-            l->held = mem_realloc(l->held, l->held_capacity * sizeof *l->held);
-        }
+        array_make_room(l->held, l->n_held, l->held_capacity);
         l->held[l->n_held++] =
             (struct held){a->slot[i], a->begin.next_slot, a->end.next_slot - 1};
     }

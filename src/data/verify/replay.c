@@ -229,7 +229,6 @@ compare(struct verify *v, const char *key, struct reading *is, struct reading *m
 
 struct between {
     struct spill *spill;
-    bool any;
     uint64_t index, time_ms;
     int64_t revision, compacted;
 };
@@ -240,7 +239,6 @@ take_entry(void *arg, const struct entry *e, struct t4_slice bytes, struct error
     struct between *b = arg;
 
     task_advance(task_current(), TASK_ENTRIES, 1);
-    b->any = true;
     b->index = e->index;
     b->time_ms = e->time_ms;
     b->revision = e->revision;

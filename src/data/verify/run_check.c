@@ -11,6 +11,7 @@
  */
 #include <inttypes.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/memory.h"
 #include "data/verify/counts_int.h"
@@ -371,10 +372,7 @@ check_run(struct verify *v, uint32_t i, const struct checkpoint_run *name, size_
     status = look_at_run(&c, name, error);
     if (status != T4_OK || known.verdict == RETIRED)
         return status;
-    if (v->n_runs == v->run_capacity) {
-        v->run_capacity = 2 * v->run_capacity + 16;
-        v->run = mem_realloc(v->run, v->run_capacity * sizeof *v->run);
-    }
+    array_make_room(v->run, v->n_runs, v->run_capacity);
     v->run[v->n_runs++] = known;
     v->result->runs += known.verdict == FINE;
     v->result->records += c.records;

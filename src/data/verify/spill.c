@@ -4,8 +4,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/memory.h"
 #include "data/verify/verify_int.h"
@@ -161,8 +159,7 @@ next_record(void *state, struct t4_slice *key, struct t4_slice *value,
     if (slice_equal(*key, buffer_slice(&s->last)))
         return error_set(error, T4_E_CORRUPT,
                          "the log changes a key twice with one stamp");
-    buffer_clear(&s->last);
-    buffer_append_slice(&s->last, *key);
+    buffer_assign(&s->last, *key);
     return T4_OK;
 }
 

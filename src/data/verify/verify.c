@@ -11,7 +11,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "base/memory.h"
@@ -30,11 +29,8 @@ void
 verify_bad(struct verify *v, const char *object, const char *format, ...)
 {
     char what[WHAT_BYTES];
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(what, sizeof what, format, args);
-    va_end(args);
+    format_arguments(what, format);
     v->result->bad++;
     v->options->bad(v->options->arg, object, what);
 }
@@ -43,11 +39,8 @@ void
 verify_note(struct verify *v, const char *format, ...)
 {
     char what[WHAT_BYTES + KEY_BYTES];
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(what, sizeof what, format, args);
-    va_end(args);
+    format_arguments(what, format);
     if (v->options->note != NULL)
         v->options->note(v->options->arg, what);
 }
@@ -165,7 +158,6 @@ read_manifest(struct verify *v, struct buffer *object, struct error *error)
     v->now = v->manifest;
     v->result->cluster_id = v->manifest.cluster_id;
     v->result->lineage = v->manifest.lineage;
-    v->result->term = v->manifest.term;
     check_manifest(v);
     return T4_OK;
 }
@@ -326,11 +318,10 @@ look_at_orphan(void *arg, struct fetched *f)
 }
 
 static t4_status
-take_orphan(void *arg, struct fetched *f, struct error *error)
+take_orphan(void *arg, struct fetched *f, struct error *)
 {
     struct verify *v = arg;
 
-    (void)error;
     /* The leader removed it meanwhile. */
     if (f->status == T4_OK || f->status == T4_E_NOTFOUND)
         return T4_OK;

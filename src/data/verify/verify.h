@@ -58,7 +58,7 @@ struct verify_options {
 struct verify_result {
     uint64_t bad;            /* problems reported */
     uint64_t objects, bytes; /* read */
-    uint64_t cluster_id, lineage, term;
+    uint64_t cluster_id, lineage;
     uint64_t checkpoints, runs, files, records; /* that are correct */
     uint64_t retired; /* checkpoints that the leader took off its list meanwhile */
     uint64_t archives, segments, skipped,

@@ -18,7 +18,6 @@
 #ifndef VERIFY_VERIFY_INT_H
 #define VERIFY_VERIFY_INT_H
 
-#include "base/bounds.h"
 #include "base/env/task.h"
 #include "base/env/thread.h"
 #include "base/hash_table.h"

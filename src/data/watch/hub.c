@@ -411,7 +411,7 @@ watch_hub_free(struct watch_hub *h)
     chain_free(&h->scratch);
     block_account_close(h->memory);
     buffer_free(&h->ikey);
-    mem_free(h->ids);
+    hash_table_free(&h->ids, nullptr);
     condition_destroy(&h->over);
     condition_destroy(&h->wake);
     mutex_destroy(&h->published_lock);

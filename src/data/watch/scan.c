@@ -33,6 +33,7 @@
  */
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/heap.h"
 #include "base/memory.h"
 #include "base/shortage.h"
@@ -96,10 +97,7 @@ window_add(struct scan *s, struct t4_slice key, const struct version *v, size_t 
     f.key->deleted = v->flags & VERSION_TOMBSTONE;
     if (key.len > 0)
         memcpy(f.key->bytes, key.data, key.len);
-    if (s->n == s->capacity) {
-        s->capacity = s->capacity > 0 ? 2 * s->capacity : 64;
-        s->window = mem_realloc(s->window, s->capacity * sizeof *s->window);
-    }
+    array_make_room(s->window, s->n, s->capacity);
     heap_push(s->window, s->n++, f);
     s->bytes += found_bytes(&f);
     if (f.revision < s->lowest)
@@ -233,8 +231,7 @@ begin(struct watch_hub *h, struct scan *s)
     uint64_t looked = 0;
 
     range_of(first, &s->lo, &s->hi);
-    buffer_clear(&s->position);
-    buffer_append_slice(&s->position, buffer_slice(&s->lo));
+    buffer_assign(&s->position, buffer_slice(&s->lo));
     s->position_stamp = STAMP_NEWEST;
     s->state = SCAN_COLLECTS;
     s->pass.done = wanted - 1;

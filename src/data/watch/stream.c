@@ -16,8 +16,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/hash.h"
 #include "base/log.h"
@@ -39,55 +37,19 @@
 
 /* --- watchers by id ----------------------------------------------------------------- */
 
-static struct watcher **
-id_bucket(struct watch_hub *h, const struct watch_stream *s, int64_t id)
+static uint64_t
+id_hash(const struct watch_stream *s, int64_t id)
 {
-    return &h->ids[hash_u64(hash_u64((uintptr_t)s ^ h->seed) ^ (uint64_t)id) &
-                   (h->id_buckets - 1)];
-}
-
-static void
-id_add(struct watch_hub *h, struct watcher *w)
-{
-    struct watcher **bucket;
-
-    if (h->n_watchers >= h->id_buckets) {
-        struct watcher **old = h->ids;
-        uint64_t n = h->id_buckets;
-
-        h->id_buckets = n > 0 ? 2 * n : 64;
-        h->ids = mem_zalloc(h->id_buckets * sizeof(struct watcher *));
-        for (uint64_t i = 0; i < n; i++)
-            for (struct watcher *each = old[i], *next; each != NULL; each = next) {
-                next = each->id_next;
-                bucket = id_bucket(h, each->stream, each->id);
-                each->id_next = *bucket;
-                *bucket = each;
-            }
-        mem_free(old);
-    }
-    bucket = id_bucket(h, w->stream, w->id);
-    w->id_next = *bucket;
-    *bucket = w;
-}
-
-static void
-id_remove(struct watch_hub *h, struct watcher *w)
-{
-    struct watcher **link = id_bucket(h, w->stream, w->id);
-
-    while (*link != w)
-        link = &(*link)->id_next;
-    *link = w->id_next;
+    return hash_u64(hash_u64((uintptr_t)s ^ s->hub->seed) ^ (uint64_t)id);
 }
 
 static struct watcher *
 find_watcher(struct watch_stream *s, int64_t id)
 {
-    struct watcher *w = s->hub->id_buckets > 0 ? *id_bucket(s->hub, s, id) : NULL;
+    struct watcher *w = hash_table_find(&s->hub->ids, id_hash(s, id));
 
     while (w != NULL && (w->stream != s || w->id != id))
-        w = w->id_next;
+        w = hash_table_find_next(&w->link);
     return w;
 }
 
@@ -122,7 +84,7 @@ watcher_free(struct watcher *w)
     struct watch_hub *h = s->hub;
 
     follow_displace(h, w);
-    id_remove(h, w);
+    hash_table_remove(&h->ids, &w->link);
     *w->stream_link = w->stream_next;
     if (w->stream_next != NULL)
         w->stream_next->stream_link = w->stream_link;
@@ -147,18 +109,12 @@ watcher_compacted(struct watcher *w, int64_t compacted)
     watcher_free(w);
 }
 
-static bool
-is_open_end(struct t4_slice end)
-{
-    return end.len == 1 && end.data[0] == 0;
-}
-
 static struct watcher *
 watcher_new(struct watch_stream *s, const struct watch_create *c, int64_t id)
 {
     static const uint8_t first_key[1] = {0};
     struct t4_slice key = c->key.len > 0 ? c->key : slice_of(first_key, 1);
-    bool open = is_open_end(c->range_end);
+    bool open = range_is_open(c->range_end);
     size_t end = open ? 0 : c->range_end.len;
     struct watch_hub *h = s->hub;
     struct watcher *w = mem_zalloc(sizeof *w + key.len + end);
@@ -192,7 +148,7 @@ watcher_new(struct watch_stream *s, const struct watch_create *c, int64_t id)
         s->latest_start = w->start;
         s->latest_left = false;
     }
-    id_add(h, w);
+    hash_table_add(&h->ids, w, id_hash(w->stream, w->id));
     s->n_watchers++;
     h->n_watchers++;
     s->n_notified += w->progress_notify;
@@ -248,7 +204,7 @@ refusal(struct watch_stream *s, const struct watch_create *c)
     forbidden = ask_guard(s, c->key, c->range_end, false);
     if (forbidden != NULL)
         return forbidden;
-    if (c->range_end.len > 0 && !is_open_end(c->range_end) &&
+    if (c->range_end.len > 0 && !range_is_open(c->range_end) &&
         slice_compare(c->key, c->range_end) >= 0)
         return "mvcc: watcher range is empty";
     if (c->key.len > KEY_MAX || c->range_end.len > KEY_MAX)
@@ -270,16 +226,12 @@ refusal(struct watch_stream *s, const struct watch_create *c)
 static void
 notice_later(struct watch_hub *h, int64_t start, int64_t now)
 {
-    char first[24], newest[24];
-
     if (start <= now + 1 || start > INT64_MAX / 2 || h->told_of_later ||
         (h->options.has_newest != NULL && !h->options.has_newest(h->options.failed_arg)))
         return;
     h->told_of_later = true;
-    snprintf(first, sizeof first, "%" PRId64, start);
-    snprintf(newest, sizeof newest, "%" PRId64, now);
     LOG_WARN("a watch starts above the newest revision, and gets no events until then",
-             "start_revision", first, "revision", newest, "hint",
+             "start_revision", log_i64(start).text, "revision", log_i64(now).text, "hint",
              "if its client has seen a later state than the snapshot that this database "
              "was restored from, restore again with --above-revision",
              NULL);
@@ -504,7 +456,7 @@ streams_follow_refusal(struct watch_hub *h)
     h->refusal_seen = refusal;
 }
 
-void
+static void
 stream_open(struct watch_stream *s)
 {
     struct watch_hub *h = s->hub;

@@ -19,10 +19,9 @@
 #ifndef WATCH_WATCH_INT_H
 #define WATCH_WATCH_INT_H
 
-#include <stdatomic.h>
-
 #include "base/env/defer.h"
 #include "base/env/thread.h"
+#include "base/hash_table.h"
 #include "base/usage/usage.h"
 #include "data/watch/survey.h"
 #include "data/watch/watch.h"
@@ -66,9 +65,9 @@ enum watcher_place {
 };
 
 struct watcher {
+    struct hash_link link; /* in hub.ids */
     struct watch_stream *stream;
     struct watcher *stream_next, **stream_link; /* list of the stream's watchers */
-    struct watcher *id_next;                    /* bucket of hub.ids */
     struct watcher *place_next, **place_link;   /* list of its place, unless synced */
     struct pass *pass;                          /* PLACE_PASS */
     struct watcher *refused_next;               /* hub.refused */
@@ -314,8 +313,7 @@ struct watch_hub {
     /* The warning about watches above the newest revision was logged. */
     bool told_of_later;
     struct watch_stream *streams, *dirty;
-    struct watcher **ids; /* hash of (stream, id) */
-    uint64_t id_buckets;
+    struct hash_table ids; /* hash of (stream, id) */
     uint64_t n_streams, n_watchers, n_unsynced;
     struct block_account *memory; /* for events that wait or are being sent */
     size_t backlog;               /* total of all streams */
@@ -349,7 +347,6 @@ struct watch_hub {
 
 /* stream.c */
 void stream_command(struct watch_hub *h, struct command *c);
-void stream_open(struct watch_stream *s);
 void stream_free(struct watch_stream *s);
 static inline struct usage_account *
 stream_account(const struct watch_stream *s)

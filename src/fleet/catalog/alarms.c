@@ -7,7 +7,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdio.h>
 
 #include "fleet/catalog/catalog_int.h"
 #include "format/wire/fields.h"
@@ -173,9 +172,8 @@ alarms_note_closing(struct catalog *c, const char *name, struct service *service
 }
 
 static bool
-has_new_alarms(struct catalog *c, struct listed *l, void *now)
+has_new_alarms(struct catalog *, struct listed *l, void *now)
 {
-    (void)c;
     return json_object_size(l->new_alarms) > 0 && *(uint64_t *)now >= l->alarms_due_ns;
 }
 
@@ -341,10 +339,8 @@ survey_awake(void *survey, const struct fleet_view *view)
 
 /* A server's flag may have raised the quota of a sleeper.  One wake for each quota is enough. */
 static bool
-has_gained_room(struct catalog *c, struct listed *l, void *arg)
+has_gained_room(struct catalog *, struct listed *l, void *)
 {
-    (void)c;
-    (void)arg;
     if ((member_int(l->alarms, MAIN) & WAS_FULL) == 0 || l->size_bytes == 0 ||
         l->woken_for_quota == l->quota_bytes ||
         !is_half_empty(l->size_bytes, l->quota_bytes))

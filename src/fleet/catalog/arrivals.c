@@ -81,11 +81,10 @@ settle_arrival(struct work *w, const char *name)
 
 /* The pauses grow with the time for which it has failed. */
 static bool
-is_unsettled(struct catalog *c, struct listed *l, void *arg)
+is_unsettled(struct catalog *c, struct listed *l, void *)
 {
     uint64_t now = env_now_ns(c->env), pause_ns = now - l->seen_ns;
 
-    (void)arg;
     if (!l->has_arrived || now < l->arrival_due_ns)
         return false;
     l->arrival_due_ns = now + (pause_ns < HOUR ? pause_ns : HOUR);

@@ -9,7 +9,6 @@
 #include "base/hints.h"
 #include "fleet/catalog/catalog_int.h"
 #include "fleet/crashes.h"
-#include "format/entry.h"
 #include "format/jump.h"
 #include "log/route/route.h"
 #include "node/cluster.h"
@@ -23,12 +22,11 @@ struct neighbours {
 };
 
 static bool
-compare(void *neighbours, struct t4_slice key, struct record *r, const struct error *why)
+compare(void *neighbours, struct t4_slice, struct record *r, const struct error *why)
 {
     struct neighbours *n = neighbours;
     char *url;
 
-    (void)key;
     if (why != NULL)
         return true;
     url = place_url(n->work->catalog, r);
@@ -49,12 +47,10 @@ struct original {
 };
 
 static bool
-find_original(void *original, struct t4_slice key, struct record *r,
-              const struct error *why)
+find_original(void *original, struct t4_slice, struct record *r, const struct error *why)
 {
     struct original *o = original;
 
-    (void)key;
     if (why == NULL && o->lineage[0] != '\0' && strcmp(r->name, o->own_name) != 0 &&
         strcmp(o->lineage, member_text(r->json, "lineage")) == 0)
         memcpy(o->name, r->name, sizeof o->name);
@@ -545,7 +541,7 @@ attach_undo(struct work *w)
         member_set_text(next.json, "state", "detached");
         member_set(next.json, "root_hash", NULL);
         member_set_int(next.json, "delete_after",
-                       (int64_t)catalog_now_ms(c) + DETACHED_KEEP_MS);
+                       (int64_t)env_wall_ms(c->env) + DETACHED_KEEP_MS);
         status = keys_replace(w, &old, &next, 0);
     }
     if (status == T4_OK) {

@@ -76,7 +76,7 @@ begin_series(struct catalog *c, struct object_store *store)
             fleet_wake(c->fleet, json_object_iter_key(i));
     json_decref(old);
     next = json_object();
-    member_set_id(next, "series", catalog_random_id(c));
+    member_set_id(next, "series", env_random_id(c->env));
     member_set(next, "closed", json_array());
     mutex_lock(&c->lock);
     old = c->awake;

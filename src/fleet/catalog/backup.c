@@ -66,7 +66,7 @@ times_of(const struct backup_record *r)
 static t4_status
 record_backup(struct catalog *c, struct error *error)
 {
-    uint64_t now = catalog_now_ms(c), gap_ms;
+    uint64_t now = env_wall_ms(c->env), gap_ms;
     struct work own = {.catalog = c};
     struct backup_record r;
     struct buffer text = {0};

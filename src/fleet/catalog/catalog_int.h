@@ -145,15 +145,8 @@ struct work {
         is_stored; /* the bucket has the catalog as this attempt has read or changed it */
 };
 
-static inline uint64_t
-catalog_now_ms(const struct catalog *c)
-{
-    return c->env->wall_ns(c->env->state) / MILLISECOND;
-}
-
 /* --- keys.c: the records in the catalog --------------------------------------------- */
 
-uint64_t catalog_random_id(const struct catalog *c);
 /* A repeated request may have found a change that only the servers' disks have yet. */
 t4_status keys_await_store(struct work *w);
 /* Gets each key from `first` on with that prefix.  `why` is NULL if the record is valid. */
@@ -438,7 +431,6 @@ void chores_for_each(struct catalog *c, const char *what, listed_test *test, voi
                      t4_status (*step)(struct work *w, const char *name));
 t4_status chores_wake(struct work *w, const char *name);
 /* ages_measure() in the catalog's store. */
-struct age;
 void chores_measure(struct catalog *c, const char *key, struct age *things, size_t n);
 
 #endif

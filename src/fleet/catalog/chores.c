@@ -65,21 +65,19 @@ is_in_progress(const struct catalog *c, const struct listed *l)
 }
 
 static bool
-is_interrupted(struct catalog *c, struct listed *l, void *arg)
+is_interrupted(struct catalog *c, struct listed *l, void *)
 {
-    (void)arg;
     return !l->is_ready && !is_in_progress(c, l) &&
            (l->creator == c->member_id ||
             (leads(c) && env_now_ns(c->env) - l->seen_ns > ABANDONED_NS));
 }
 
 static bool
-lacks_unit(struct catalog *c, struct listed *l, void *arg)
+lacks_unit(struct catalog *c, struct listed *l, void *)
 {
     bool is_due =
         l->is_ready && l->lacks_unit && leads(c) && env_now_ns(c->env) >= l->unit_due_ns;
 
-    (void)arg;
     if (is_due)
         l->unit_due_ns = env_now_ns(c->env) + MINUTE;
     return is_due;
@@ -115,9 +113,8 @@ finish_creations(struct catalog *c)
 }
 
 static bool
-needs_sign_of_life(struct catalog *c, struct listed *l, void *arg)
+needs_sign_of_life(struct catalog *c, struct listed *l, void *)
 {
-    (void)arg;
     return !l->is_ready && l->creator == c->member_id && is_in_progress(c, l) &&
            env_now_ns(c->env) - l->seen_ns > ALIVE_NS;
 }
@@ -174,13 +171,12 @@ retention_of(const struct catalog *c, const struct record *r)
 }
 
 static bool
-note_due(void *expiry, struct t4_slice key, struct record *r, const struct error *why)
+note_due(void *expiry, struct t4_slice, struct record *r, const struct error *why)
 {
     struct expiry *e = expiry;
     struct due due = {*r, .age = e->n_ages};
     uint64_t after_ms;
 
-    (void)key;
     if (why != NULL || json_object_get(r->json, "problem") != NULL)
         return true;
     after_ms = (uint64_t)member_int(r->json, "delete_after");
@@ -189,7 +185,7 @@ note_due(void *expiry, struct t4_slice key, struct record *r, const struct error
         e->ages = mem_realloc(e->ages, (e->n_ages + 1) * sizeof *e->ages);
         e->ages[e->n_ages++] = (struct age){.id = r->tenant.id + after_ms};
     }
-    if (after_ms > catalog_now_ms(e->catalog))
+    if (after_ms > env_wall_ms(e->catalog->env))
         return true;
     e->due = mem_realloc(e->due, (e->n + 1) * sizeof *e->due);
     e->due[e->n++] = due;
@@ -269,12 +265,11 @@ struct period {
 
 /* Its id gives each database a time of day, which spreads the looks and survives restarts. */
 static bool
-has_its_turn(struct catalog *c, struct listed *l, void *period)
+has_its_turn(struct catalog *, struct listed *l, void *period)
 {
     const struct period *p = period;
     uint64_t shift = l->id % p->length_ms;
 
-    (void)c;
     return l->is_ready &&
            (p->from_ms + shift) / p->length_ms != (p->to_ms + shift) / p->length_ms;
 }
@@ -291,7 +286,7 @@ needs_waking(const struct catalog *c, const struct lock_object *lock,
 {
     for (size_t i = 0; i < branches->n; i++)
         if (branches->line[i].state == BRANCH_READY && branches->line[i].until_ms != 0 &&
-            branches->line[i].until_ms <= catalog_now_ms(c))
+            branches->line[i].until_ms <= env_wall_ms(c->env))
             return lock->move == MOVE_NONE;
     return !lock->released && lock->move == MOVE_NONE;
 }
@@ -328,7 +323,8 @@ look_at(struct work *w, const char *name)
 static void
 look_at_sleepers(struct catalog *c)
 {
-    struct period p = {c->looked_ms, catalog_now_ms(c), c->options.look_ns / MILLISECOND};
+    struct period p = {c->looked_ms, env_wall_ms(c->env),
+                       c->options.look_ns / MILLISECOND};
 
     c->looked_ms = p.to_ms;
     if (p.from_ms != 0 && p.from_ms < p.to_ms && leads(c))
@@ -336,10 +332,8 @@ look_at_sleepers(struct catalog *c)
 }
 
 static bool
-never_sleeps(struct catalog *c, struct listed *l, void *arg)
+never_sleeps(struct catalog *, struct listed *l, void *)
 {
-    (void)c;
-    (void)arg;
     return l->never_sleeps;
 }
 
@@ -361,11 +355,10 @@ keep_awake(struct catalog *c)
 }
 
 static bool
-has_new_size(struct catalog *c, struct listed *l, void *arg)
+has_new_size(struct catalog *c, struct listed *l, void *)
 {
     bool has = l->has_new_size;
 
-    (void)arg;
     l->has_new_size = false;
     return has && leads(c);
 }

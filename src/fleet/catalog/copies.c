@@ -85,13 +85,12 @@ is_named(const struct tenant_copies *k, size_t i, const char *name)
 
 /* A drop, an undrop and an attach change the store without a wake, but each makes a new key. */
 static bool
-list_record(void *copies, struct t4_slice key, struct record *r, const struct error *why)
+list_record(void *copies, struct t4_slice, struct record *r, const struct error *why)
 {
     struct tenant_copies *k = copies;
     struct tenant_copy *t;
     size_t i;
 
-    (void)key;
     if (why != NULL || !stored_is_at_both_sites(r))
         return true;
     for (i = first_named(k, r->name); is_named(k, i, r->name); i++)

@@ -6,7 +6,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "fleet/catalog/catalog_int.h"
-#include "log/objectlog/ages.h"
 
 #define AGES_OF_COPIES AGES_PREFIX "deleted-copies"
 
@@ -17,12 +16,10 @@ struct deleted_copies {
 };
 
 static bool
-note_deleted(void *deleted, struct t4_slice key, struct record *r,
-             const struct error *why)
+note_deleted(void *deleted, struct t4_slice, struct record *r, const struct error *why)
 {
     struct deleted_copies *d = deleted;
 
-    (void)key;
     if (why != NULL)
         return true;
     d->record = mem_realloc(d->record, (d->n + 1) * sizeof *d->record);

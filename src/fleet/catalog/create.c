@@ -7,8 +7,8 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdio.h>
 
+#include "base/array.h"
 #include "base/encode.h"
 #include "data/snapshot/restore.h"
 #include "fleet/catalog/catalog_int.h"
@@ -41,12 +41,8 @@ begin_creation(struct catalog *c, struct creation *mine)
 static void
 end_creation(struct catalog *c, struct creation *mine)
 {
-    struct creation **link;
-
     mutex_lock(&c->lock);
-    for (link = &c->creations; *link != mine;)
-        link = &(*link)->next;
-    *link = mine->next;
+    list_remove(&c->creations, mine, next);
     condition_broadcast(&c->changed);
     mutex_unlock(&c->lock);
 }
@@ -132,7 +128,7 @@ resume(struct work *w, struct record *r)
     t4_status status = place_open(w->catalog, r, &p, &w->error);
 
     record_copy(&next, r);
-    member_set_id(next.json, "id", catalog_random_id(w->catalog));
+    member_set_id(next.json, "id", env_random_id(w->catalog->env));
     member_set_id(next.json, "creator", w->catalog->member_id);
     if (status == T4_OK)
         status = abandon(w, r, &p, needs_client ? NULL : &next);
@@ -179,7 +175,7 @@ create_record(struct work *w, const T4__V1__DatabaseInfo *asked, uint64_t id,
     member_set_text(out->json, "name", asked->name);
     member_set_id(out->json, "id", id);
     member_set_text(out->json, "state", "ready");
-    member_set_int(out->json, "created", (int64_t)catalog_now_ms(w->catalog));
+    member_set_int(out->json, "created", (int64_t)env_wall_ms(w->catalog->env));
     settings = message_to_json(&asked->base);
     record_copy_settings(out->json, settings);
     json_decref(settings);
@@ -199,7 +195,7 @@ describe_request(struct work *w, struct record *r)
     bool has_snapshot = q->snapshot[0] != '\0';
     bool has_revision = q->template_revision != 0;
     bool has_time = q->template_time != 0;
-    t4_status status = create_record(w, q->database, catalog_random_id(w->catalog), r);
+    t4_status status = create_record(w, q->database, env_random_id(w->catalog->env), r);
     const char *why = NULL;
 
     if (status != T4_OK)

@@ -9,9 +9,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "data/history/history.h"
 #include "fleet/catalog/catalog_int.h"
@@ -42,11 +40,10 @@ is_later_drop(const struct record *a, const struct record *b)
 }
 
 static bool
-choose(void *search, struct t4_slice key, struct record *r, const struct error *why)
+choose(void *search, struct t4_slice, struct record *r, const struct error *why)
 {
     struct search *s = search;
 
-    (void)key;
     if (why != NULL ||
         (s->id[0] != '\0' && strcmp(s->id, member_text(r->json, "id")) != 0))
         return true;
@@ -158,7 +155,7 @@ drop_record(struct work *w, const struct record *old, struct record *heir,
         member_set(next.json, "forced", is_forced ? json_true() : NULL);
         member_set(next.json, "retention_ms", json_integer(retention_ms));
         member_set_int(next.json, "delete_after",
-                       (int64_t)catalog_now_ms(c) + retention_ms);
+                       (int64_t)env_wall_ms(c->env) + retention_ms);
         status = keys_succeed(w, old, &next, heir, unchanged_since);
     }
     family_close(&family);
@@ -511,7 +508,7 @@ bury(struct work *w, const struct record *r, const struct family *f)
             revision = objectlog_lock(f->at[i].log)->released_revision;
     member_set_id(last.json, "first_revision", (uint64_t)revision);
     member_set_int(last.json, "delete_after",
-                   (int64_t)catalog_now_ms(w->catalog) + DELETED_KEEP_MS);
+                   (int64_t)env_wall_ms(w->catalog->env) + DELETED_KEEP_MS);
     status = keys_replace(w, r, &last, 0);
     record_free(&last);
     return status;

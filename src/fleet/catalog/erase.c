@@ -48,12 +48,11 @@ is_in_layout(struct t4_slice key)
 }
 
 static t4_status
-note_key(void *arg, struct t4_slice key, const struct t4_object_info *info)
+note_key(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct erasure *e = arg;
     struct t4_slice relative = branch_relative_key(key);
 
-    (void)info;
     if (!is_in_layout(relative)) {
         if (e->n_foreign++ == 0)
             snprintf(e->first_foreign, sizeof e->first_foreign, "%.*s", SLICE_ARGS(key));
@@ -80,14 +79,10 @@ place_erase(struct place *p, bool keeps_locks, struct error *error)
             keys[n] = slice_str((const char *)e.keys.data + at);
         status = objectlog_remove(log, keys, n, error);
     }
-    if (status == T4_OK && e.n_foreign > 0) {
-        char count[24];
-
-        snprintf(count, sizeof count, "%zu", e.n_foreign);
+    if (status == T4_OK && e.n_foreign > 0)
         LOG_WARN("kept objects that lie below a deleted database, but are not part of it",
-                 "url", object_url(p->store), "objects", count, "first", e.first_foreign,
-                 NULL);
-    }
+                 "url", object_url(p->store), "objects", log_u64(e.n_foreign).text,
+                 "first", e.first_foreign, NULL);
     buffer_free(&e.keys);
     objectlog_close(log);
     return status;

@@ -3,7 +3,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdio.h>
 
 #include "fleet/catalog/catalog_int.h"
 #include "format/codec/codec.h"
@@ -301,23 +300,6 @@ belongs_to(struct catalog *c, const struct record *r, struct service *s)
     return does;
 }
 
-static int64_t
-revision_of(const struct chain *response)
-{
-    struct response_header header = {0};
-    struct buffer bytes = {0};
-    struct wire_field f;
-
-    chain_copy(response, buffer_reserve(&bytes, response->length + 1));
-    bytes.len = response->length;
-    for (struct byte_reader in = reader_of(buffer_slice(&bytes));
-         wire_next_field(&in, &f);)
-        if (f.number == PB_HEADER)
-            wire_read_header(f.bytes, &header);
-    buffer_free(&bytes);
-    return header.revision;
-}
-
 t4_status
 family_ask(struct catalog *c, const struct record *r, const char *name,
            struct service_request *request, int64_t *revision, struct error *error)
@@ -335,7 +317,7 @@ family_ask(struct catalog *c, const struct record *r, const char *name,
         service_submit_and_wait(use.service, request);
         request->node.failure = NULL;
         if (revision != NULL && request->node.error == ETCD_OK)
-            *revision = revision_of(&request->node.response);
+            *revision = wire_response_revision(&request->node.response);
         chain_free(&request->node.response);
         e = request->node.error;
     }

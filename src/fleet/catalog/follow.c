@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "fleet/catalog/catalog_int.h"
 #include "fleet/crashes.h"
 #include "format/wire/decode.h"
@@ -23,17 +24,7 @@
 static size_t
 position_of(const struct catalog *c, const char *name)
 {
-    size_t low = 0, high = c->n_listed;
-
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-
-        if (strcmp(c->listed[middle]->name, name) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return partition_point(i, c->n_listed, strcmp(c->listed[i]->name, name) < 0);
 }
 
 struct listed *
@@ -198,14 +189,12 @@ follow_pause(struct catalog *c, uint64_t end_ns)
 /* --- the watch ---------------------------------------------------------------------- */
 
 static void
-on_message(void *catalog, struct chain *message, bool more)
+on_message(void *catalog, struct chain *message, bool)
 {
     struct catalog *c = catalog;
 
-    (void)more;
     mutex_lock(&c->lock);
-    chain_copy(message, buffer_reserve(&c->events, message->length + 1));
-    c->events.len += message->length;
+    chain_flatten(message, &c->events);
     condition_broadcast(&c->changed);
     mutex_unlock(&c->lock);
     chain_free(message);
@@ -221,9 +210,8 @@ announce(struct catalog *c, bool *event)
 }
 
 static void
-on_end(void *catalog, int error)
+on_end(void *catalog, int)
 {
-    (void)error;
     announce(catalog, &((struct catalog *)catalog)->watch_has_ended);
 }
 

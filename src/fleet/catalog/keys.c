@@ -14,16 +14,6 @@
 
 #define PAGE_KEYS 128
 
-uint64_t
-catalog_random_id(const struct catalog *c)
-{
-    uint64_t id = 0;
-
-    while (id == 0)
-        c->env->random(c->env->state, &id, sizeof id);
-    return id;
-}
-
 /* Appends the response to `out`, which may be NULL. */
 static t4_status
 ask(struct catalog *c, struct service_request *r, struct buffer *out, struct error *error)
@@ -37,8 +27,7 @@ ask(struct catalog *c, struct service_request *r, struct buffer *out, struct err
     r->node.failure = NULL;
     e = r->node.error;
     if (out != NULL) {
-        chain_copy(&r->node.response, buffer_reserve(out, r->node.response.length + 1));
-        out->len += r->node.response.length;
+        chain_flatten(&r->node.response, out);
     }
     chain_free(&r->node.response);
     if (e == ETCD_OK)
@@ -229,48 +218,10 @@ keys_get_owner(struct work *w, const char *name, const char *id, struct record *
     return keys_get_named(w, database, id, out);
 }
 
-static void
-encode_compare(struct chain *out, const struct compare *c)
-{
-    struct chain m;
-
-    chain_init(&m);
-    wire_varint_field(&m, PB_COMPARE_RESULT, (uint64_t)c->result);
-    wire_varint_field(&m, PB_COMPARE_TARGET, (uint64_t)c->target);
-    wire_bytes_field(&m, PB_COMPARE_KEY, c->key);
-    if (c->target == COMPARE_MOD)
-        wire_varint_field(&m, PB_COMPARE_MOD_REVISION, (uint64_t)c->number);
-    if (c->target == COMPARE_VALUE)
-        wire_bytes_field(&m, PB_COMPARE_VALUE, c->value);
-    wire_bytes_field(&m, PB_COMPARE_RANGE_END, c->range_end);
-    wire_message_field(out, PB_TXN_REQUEST_COMPARE, &m);
-}
-
-static void
-encode_operation(struct chain *out, const struct operation *o)
-{
-    struct chain m, request;
-
-    chain_init(&m);
-    chain_init(&request);
-    if (o->kind == OPERATION_PUT) {
-        wire_bytes_field(&request, PB_PUT_REQUEST_KEY, o->put.key);
-        wire_bytes_field(&request, PB_PUT_REQUEST_VALUE, o->put.value);
-        wire_message_field(&m, PB_REQUEST_OP_REQUEST_PUT, &request);
-    } else {
-        wire_bytes_field(&request, PB_DELETE_RANGE_REQUEST_KEY, o->delete_range.key);
-        wire_message_field(&m, PB_REQUEST_OP_REQUEST_DELETE_RANGE, &request);
-    }
-    wire_message_field(out, PB_TXN_REQUEST_SUCCESS, &m);
-}
-
 const char *
 keys_encode_txn(struct service_request *r, struct chain *out)
 {
-    for (uint32_t i = 0; i < r->node.txn.n_compare; i++)
-        encode_compare(out, &r->node.txn.compare[i]);
-    for (uint32_t i = 0; i < r->node.txn.n_success; i++)
-        encode_operation(out, &r->node.txn.success[i]);
+    service_encode_plain_txn(out, &r->node.txn);
     return "/etcdserverpb.KV/Txn";
 }
 

@@ -21,11 +21,10 @@
 #define SEARCHED "databases-checked" /* an empty file in the catalog's directory */
 
 static void
-add_by_database(void *losses, const char *name, const struct store_loss *loss)
+add_by_database(void *losses, const char *name, const struct store_loss *)
 {
     char database[FLEET_NAME_BYTES];
 
-    (void)loss;
     snprintf(database, sizeof database, "%.*s", (int)strcspn(name, "/"), name);
     member_set_text(losses, database, name);
 }
@@ -40,9 +39,8 @@ losses_find(struct catalog *c)
 }
 
 static bool
-may_need_update(struct catalog *c, struct listed *l, void *losses)
+may_need_update(struct catalog *, struct listed *l, void *losses)
 {
-    (void)c;
     return l->is_ready && (l->must_check_loss ||
                            l->has_loss != (json_object_get(losses, l->name) != NULL));
 }
@@ -111,10 +109,8 @@ losses_save(struct catalog *c)
 /* --- after a restore ---------------------------------------------------------------- */
 
 static bool
-should_have_data(struct catalog *c, struct listed *l, void *arg)
+should_have_data(struct catalog *, struct listed *l, void *)
 {
-    (void)c;
-    (void)arg;
     return l->is_ready;
 }
 
@@ -161,9 +157,8 @@ losses_search(struct catalog *c)
 /* --- after a re-seed ---------------------------------------------------------------- */
 
 static bool
-add_dropped(void *records, struct t4_slice key, struct record *r, const struct error *why)
+add_dropped(void *records, struct t4_slice, struct record *r, const struct error *why)
 {
-    (void)key;
     if (why == NULL && stored_is_at_both_sites(r)) {
         buffer_append(records, r, sizeof *r);
         *r = (struct record){0};

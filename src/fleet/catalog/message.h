@@ -10,7 +10,6 @@
 
 #include <jansson.h>
 #include <protobuf-c/protobuf-c.h>
-
 #include "base/owned.h"
 
 /* Leaves out the header, and fields of bytes.  Strings are not checked. */

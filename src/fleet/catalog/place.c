@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/hints.h"
 #include "fleet/catalog/catalog_int.h"
 #include "format/servers.h"
@@ -229,14 +230,10 @@ place_open(struct catalog *c, const struct record *r, struct place *out,
 void
 place_close(struct place *p)
 {
-    struct place **link;
-
     if (p->store == NULL)
         return;
     mutex_lock(&p->catalog->lock);
-    for (link = &p->catalog->places; *link != p;)
-        link = &(*link)->next;
-    *link = p->next;
+    list_remove(&p->catalog->places, p, next);
     mutex_unlock(&p->catalog->lock);
     object_close(p->store);
     p->store = NULL;
@@ -252,7 +249,7 @@ place_log_options(const struct place *p, struct object_store *store)
                                   .timeout_ns = p->catalog->set->lead.timeout_ns,
                                   .use = USE_EXAMINE};
 
-    o.incarnation = catalog_random_id(p->catalog);
+    o.incarnation = env_random_id(p->catalog->env);
     return o;
 }
 

@@ -38,12 +38,11 @@ struct rivals {
 };
 
 static bool
-compare(void *rivals, struct t4_slice key, struct record *other, const struct error *why)
+compare(void *rivals, struct t4_slice, struct record *other, const struct error *why)
 {
     static const char *const unique[] = {"listen", "certificate_names"};
     struct rivals *r = rivals;
 
-    (void)key;
     if (why != NULL || strcmp(other->name, r->record->name) == 0)
         return true;
     for (size_t u = 0; u < sizeof unique / sizeof *unique; u++) {

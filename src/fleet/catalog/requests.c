@@ -6,7 +6,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include "base/env/file.h"
 #include "data/sort/sort.h"
 #include "fleet/catalog/catalog_int.h"
 #include "fleet/catalog/message.h"

@@ -19,14 +19,12 @@ struct namesakes {
 };
 
 static bool
-note_namesake(void *namesakes, struct t4_slice key, struct record *r,
-              const struct error *why)
+note_namesake(void *namesakes, struct t4_slice, struct record *r, const struct error *why)
 {
     struct namesakes *n = namesakes;
     struct catalog *c = n->work->catalog;
     struct place p = {0};
 
-    (void)key;
     if (why != NULL || strcmp(r->name, n->name) != 0 || r->state == RECORD_CREATING ||
         r->tenant.id == n->except_id || r->key_created < n->since)
         return true;
@@ -97,9 +95,10 @@ jump(struct work *w, struct objectlog *log, int64_t above)
     if (end.last.index < lock->released_index)
         return error_set(&w->error, T4_E_CORRUPT, "the end of its log is missing");
     objectlog_want_format(log, DATA_FORMAT_ORIGINS);
-    status = stored_reserve_revision((struct jump){JUMP_REUSED_NAME, .above = above,
-                                                   .now_ms = catalog_now_ms(w->catalog)},
-                                     &above, &w->error);
+    status =
+        stored_reserve_revision((struct jump){JUMP_REUSED_NAME, .above = above,
+                                              .now_ms = env_wall_ms(w->catalog->env)},
+                                &above, &w->error);
     if (status == T4_OK)
         status = objectlog_take_over(log, &term, &w->error);
     if (status == T4_OK)

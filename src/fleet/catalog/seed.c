@@ -30,11 +30,10 @@ struct seeding {
 };
 
 static void
-choose_records(void *seeding, struct system_records *present, struct system_records *next)
+choose_records(void *seeding, struct system_records *, struct system_records *next)
 {
     const struct seeding *s = seeding;
 
-    (void)present;
     system_records_delete_prefix(next,
                                  RECEIPT_PREFIX); /* the template's idempotency keys */
     if (member_bool(s->record->json, "keep_users"))
@@ -84,8 +83,8 @@ seed_empty(struct seeding *s)
     struct objectlog *log;
     t4_status status;
 
-    seed.cluster_id = catalog_random_id(c);
-    seed.lineage = catalog_random_id(c);
+    seed.cluster_id = env_random_id(c->env);
+    seed.lineage = env_random_id(c->env);
     place_set_lineage(s->record->json, seed.cluster_id, seed.lineage); /* saves a read */
     seed.time_ms = first_time_ms(c);
     seed.data_format = new_format(c);
@@ -256,10 +255,8 @@ seed_copy(struct seeding *s)
 
 /* The record says what the prefix came from. */
 static t4_status
-note_nothing(void *arg, struct error *error)
+note_nothing(void *, struct error *)
 {
-    (void)arg;
-    (void)error;
     return T4_OK;
 }
 

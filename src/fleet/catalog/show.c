@@ -405,10 +405,8 @@ count_open(void *work, const struct fleet_view *v)
 }
 
 static bool
-count_dropped(void *out, struct t4_slice key, struct record *r, const struct error *why)
+count_dropped(void *out, struct t4_slice, struct record *, const struct error *why)
 {
-    (void)key;
-    (void)r;
     add_to(out, "dropped", why == NULL);
     return true;
 }

@@ -83,11 +83,10 @@ stored_records_read(const struct settings *set, struct object_store *catalog,
 }
 
 static bool
-keep_record(void *records, struct t4_slice key, struct record *r, const struct error *why)
+keep_record(void *records, struct t4_slice, struct record *r, const struct error *why)
 {
     struct stored_records *s = records;
 
-    (void)key;
     s->at = mem_realloc(s->at, (s->n + 1) * sizeof *s->at);
     s->at[s->n] = (struct stored_record){.is_valid = why == NULL};
     if (why == NULL)
@@ -296,7 +295,7 @@ stored_claim(const struct settings *set, struct object_store *catalog,
 /* --- revisions ---------------------------------------------------------------------- */
 
 static t4_status
-note_head(void *keys, struct t4_slice key, const struct t4_object_info *info)
+note_head(void *keys, struct t4_slice key, const struct t4_object_info *)
 {
     size_t skip = key.len >= BRANCH_FOLDER_BYTES &&
                           branch_folder_parse(key, &(struct branch_folder){0})
@@ -304,7 +303,6 @@ note_head(void *keys, struct t4_slice key, const struct t4_object_info *info)
                       : 0;
     struct t4_slice rest = slice_of(key.data + skip, key.len - skip);
 
-    (void)info;
     if (slice_equal(rest, slice_str(LOCK_KEY)) ||
         slice_equal(rest, slice_str(MANIFEST_KEY)))
         buffer_printf(keys, "%.*s%c", SLICE_ARGS(key), 0);

@@ -106,7 +106,7 @@ static t4_status
 begin(struct work *w)
 {
     struct catalog *c = w->catalog;
-    uint64_t id = catalog_random_id(c);
+    uint64_t id = env_random_id(c->env);
     struct upload *u;
 
     mutex_lock(&c->lock);

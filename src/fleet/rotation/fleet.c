@@ -90,9 +90,8 @@ open_stored(void *fleet, const struct record *r, struct object_store **out,
 }
 
 static void
-close_stored(void *fleet, struct object_store *store)
+close_stored(void *, struct object_store *store)
 {
-    (void)fleet;
     object_close(store);
 }
 

@@ -9,7 +9,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/memory.h"
 #include "format/bolt/bolt.h"
@@ -274,8 +273,7 @@ push_inline(struct bolt_reader *r, struct t4_slice page, struct error *error)
     f->id = 0;
     if (page.len < PAGE_HEAD)
         return damaged(r, 0, "is inline, and too short for a page", error);
-    buffer_clear(&f->raw);
-    buffer_append_slice(&f->raw, page);
+    buffer_assign(&f->raw, page);
     status = frame_check(r, f, error);
     if (status == T4_OK)
         r->depth = 1;
@@ -371,8 +369,7 @@ give(struct bolt_reader *r, struct frame *f, struct t4_slice *key, struct t4_sli
                                   : "has a bucket within a bucket",
                        error);
     f->next++;
-    buffer_clear(&r->last);
-    buffer_append_slice(&r->last, *key);
+    buffer_assign(&r->last, *key);
     r->has_last = true;
     return T4_OK;
 }

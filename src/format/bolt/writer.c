@@ -315,8 +315,7 @@ bolt_writer_put(struct bolt_writer *w, struct t4_slice key, struct t4_slice valu
         return error_set(error, T4_E_INVALID, "the record does not fit a bucket");
     if (w->last.len > 0 && slice_compare(buffer_slice(&w->last), key) >= 0)
         return error_set(error, T4_E_INVALID, "the record is out of order");
-    buffer_clear(&w->last);
-    buffer_append_slice(&w->last, key);
+    buffer_assign(&w->last, key);
     status = make_room(w, 0, key.len + value.len, error);
     if (status == T4_OK)
         add_record(&w->level[0], 0, key, value);

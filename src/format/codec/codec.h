@@ -9,8 +9,6 @@
 #ifndef CODEC_CODEC_H
 #define CODEC_CODEC_H
 
-#include <stdbool.h>
-
 #include "base/buffer.h"
 
 #define SHA256_BYTES 32

@@ -67,8 +67,7 @@ next_counted(void *state, struct t4_slice *key, struct t4_slice *value,
         return status;
     is_new_key = !slice_equal(key_without_stamp(*key), buffer_slice(&c->current));
     if (is_new_key) {
-        buffer_clear(&c->current);
-        buffer_append_slice(&c->current, key_without_stamp(*key));
+        buffer_assign(&c->current, key_without_stamp(*key));
         if (c->keys++ % 8 == 0)
             buffer_append_u8(&run->existed, 0);
     } else {
@@ -193,8 +192,7 @@ count_in_file(const struct sst *file, struct t4_slice ikey, uint64_t *keys, int6
         if (key.len < RECORD_KEY_MIN || key.data[0] != SPACE_KEYS ||
             slice_equal(key_without_stamp(key), buffer_slice(&current)))
             continue;
-        buffer_clear(&current);
-        buffer_append_slice(&current, key_without_stamp(key));
+        buffer_assign(&current, key_without_stamp(key));
         ++*keys;
         *live += record_is_put(value);
     }

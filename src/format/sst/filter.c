@@ -18,6 +18,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/memory.h"
 #include "format/sst/sst_int.h"
 
@@ -62,10 +63,7 @@ sst_filter_add(struct sst_filter_builder *b, uint64_t hash)
 {
     if (b->n > 0 && b->hash[b->n - 1] == hash)
         return;
-    if (b->n == b->capacity) {
-        b->capacity = b->capacity > 0 ? 2 * b->capacity : 1024;
-        b->hash = mem_realloc(b->hash, b->capacity * sizeof *b->hash);
-    }
+    array_make_room(b->hash, b->n, b->capacity);
     b->hash[b->n++] = hash;
 }
 

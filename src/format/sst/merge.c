@@ -136,8 +136,7 @@ sst_merge_next(struct sst_merge *m, struct t4_slice *key, struct t4_slice *value
         return status;
     *key = m->given->key;
     *value = m->given->value;
-    buffer_clear(&m->last);
-    buffer_append_slice(&m->last, *key);
+    buffer_assign(&m->last, *key);
     m->any = true;
     return T4_OK;
 }
@@ -211,8 +210,7 @@ sst_reduce_next(struct sst_reduce *r, struct t4_slice *key, struct t4_slice *val
             return status;
         r->seen++;
         if (!slice_equal(key_without_stamp(*key), buffer_slice(&r->current))) {
-            buffer_clear(&r->current);
-            buffer_append_slice(&r->current, key_without_stamp(*key));
+            buffer_assign(&r->current, key_without_stamp(*key));
             r->settled = false;
         }
         if (keep(r, key->data[0], key_stamp(*key), v.flags & VERSION_TOMBSTONE)) {

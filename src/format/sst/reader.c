@@ -11,9 +11,9 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/crc32c.h"
 #include "base/hints.h"
 #include "base/memory.h"
@@ -50,11 +50,8 @@ t4_status
 sst_damaged(struct error *error, const char *format, ...)
 {
     char text[400];
-    va_list ap;
 
-    va_start(ap, format);
-    vsnprintf(text, sizeof text, format, ap);
-    va_end(ap);
+    format_arguments(text, format);
     error_set(error, T4_E_CORRUPT, "%s", text);
     error_hint(error, "read the object again; if it is still damaged, " RECOVER_HINT);
     return T4_E_CORRUPT;
@@ -393,17 +390,9 @@ sst_cursor_next(struct sst_cursor *c, struct t4_slice *key, struct t4_slice *val
 static uint32_t
 block_for(const struct sst *s, struct t4_slice at)
 {
-    uint32_t low = 0, high = s->blocks;
+    size_t n = partition_point(i, s->blocks, slice_compare(s->block[i].first, at) <= 0);
 
-    while (high - low > 1) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (slice_compare(s->block[middle].first, at) <= 0)
-            low = middle;
-        else
-            high = middle;
-    }
-    return low;
+    return n > 0 ? n - 1 : 0;
 }
 
 t4_status

@@ -34,6 +34,7 @@
 #include <stdckdint.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/crc32c.h"
 #include "base/memory.h"
 #include "format/entry.h"
@@ -80,10 +81,7 @@ run_index_add(struct run_index *run, const struct sst_info *info, uint64_t term,
         return error_set(error, T4_E_INVALID,
                          "file %zu of the run does not follow the file before it",
                          run->n);
-    if (run->n == run->capacity) {
-        run->capacity = run->capacity > 0 ? 2 * run->capacity : 16;
-        run->sst = mem_realloc(run->sst, run->capacity * sizeof *run->sst);
-    }
+    array_make_room(run->sst, run->n, run->capacity);
     file = &run->sst[run->n++];
     *file = (struct run_sst){*info, term, index};
     file->info.continues = overlaps;
@@ -133,17 +131,14 @@ pack_bounds(const struct run_index *run, struct buffer *raw, struct buffer *pack
     for (size_t i = 0; i < run->n; i++) {
         const struct sst_info *info = &run->sst[i].info;
 
-        buffer_append_varint(raw, info->first.len);
-        buffer_append_slice(raw, info->first);
-        buffer_append_varint(raw, info->last.len);
-        buffer_append_slice(raw, info->last);
+        buffer_append_counted(raw, info->first);
+        buffer_append_counted(raw, info->last);
     }
     if (raw->len > 0)
         compress_append(packed, buffer_slice(raw));
     if (packed->len < raw->len && raw->len <= packed->len * BOUNDS_FACTOR)
         return BOUNDS_ZSTD;
-    buffer_clear(packed);
-    buffer_append_slice(packed, buffer_slice(raw));
+    buffer_assign(packed, buffer_slice(raw));
     return BOUNDS_PLAIN;
 }
 
@@ -352,32 +347,12 @@ run_index_decode(struct t4_slice object, struct run_index *run, struct error *er
 
 /* --- looking up --------------------------------------------------------------------- */
 
-/* The number of files that begin at or below ikey (`begin`), or that end below it. */
-static size_t
-files_below(const struct run_index *run, struct t4_slice ikey, bool begin)
-{
-    size_t low = 0, high = run->n;
-
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-        const struct sst_info *info = &run->sst[middle].info;
-        bool below = begin ? slice_compare(info->first, ikey) <= 0
-                           : slice_compare(info->last, ikey) < 0;
-
-        if (below)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
-}
-
 void
 run_find(const struct run_index *run, struct t4_slice lo, struct t4_slice hi,
          size_t *from, size_t *to)
 {
-    *from = files_below(run, lo, false);
-    *to = files_below(run, hi, true);
+    *from = partition_point(i, run->n, slice_compare(run->sst[i].info.last, lo) < 0);
+    *to = partition_point(i, run->n, slice_compare(run->sst[i].info.first, hi) <= 0);
     if (*to < *from) /* lo above hi is the caller's mistake, but no reason to crash */
         *to = *from;
 }

@@ -172,13 +172,11 @@ sort_from(struct sorter_record *r, size_t n, size_t offset, unsigned steps)
 }
 
 static t4_status
-next_sorted(void *state, struct t4_slice *key, struct t4_slice *value,
-            struct error *error)
+next_sorted(void *state, struct t4_slice *key, struct t4_slice *value, struct error *)
 {
     struct sst_sorter *s = state;
     const struct sorter_record *r = &s->record[s->next];
 
-    (void)error;
     if (s->next == s->n)
         return T4_E_NOTFOUND;
     if (++s->next + 1 < s->n)

@@ -116,13 +116,6 @@ sst_writer_has_skimmed(const struct sst_writer *w)
     return w->has_skimmed;
 }
 
-static void
-assign(struct buffer *b, struct t4_slice s)
-{
-    buffer_clear(b);
-    buffer_append_slice(b, s);
-}
-
 static size_t
 counted_size(size_t len)
 {
@@ -228,10 +221,10 @@ sst_writer_add(struct sst_writer *w, struct t4_slice key, struct t4_slice value,
     if (w->block.len > 0 && w->block.len + size > scaled(SST_BLOCK_BYTES))
         block_end(w);
     if (w->block.len == 0)
-        assign(&w->opener, key);
+        buffer_assign(&w->opener, key);
     if (w->records == 0)
-        assign(&w->first, key);
-    assign(&w->last, key);
+        buffer_assign(&w->first, key);
+    buffer_assign(&w->last, key);
     buffer_append_counted(&w->block, key);
     buffer_append_counted(&w->block, value);
     if (key.data[0] == SPACE_KEYS)

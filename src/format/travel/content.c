@@ -54,15 +54,6 @@ content_next(struct byte_reader *r, t4_kv *out)
     return !r->bad;
 }
 
-static bool
-is_in_range(struct t4_slice k, struct t4_slice key, struct t4_slice range_end)
-{
-    if (range_end.len == 0)
-        return slice_equal(k, key);
-    return slice_compare(k, key) >= 0 &&
-           (slice_equal(range_end, slice_of("", 1)) || slice_compare(k, range_end) < 0);
-}
-
 t4_status
 content_check(struct t4_slice content, struct t4_slice key, struct t4_slice range_end,
               struct error *error)
@@ -72,7 +63,7 @@ content_check(struct t4_slice content, struct t4_slice key, struct t4_slice rang
     t4_kv kv;
 
     for (; content_next(&r, &kv); last = kv.key) {
-        if (!is_in_range(kv.key, key, range_end))
+        if (!range_contains(key, range_end, kv.key))
             return error_set(error, T4_E_INVALID, "the key %s is outside the range",
                              excerpt_of(kv.key).text);
         if (slice_compare(last, kv.key) >= 0)

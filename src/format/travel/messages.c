@@ -454,8 +454,7 @@ encode_bytes(struct buffer *out, const struct field *f, struct t4_slice bytes)
     if (bytes.len == 0 && f->kind != POINTER && f->kind != LIST && f->kind != SLICES)
         return;
     buffer_append_varint(out, f->number << 3 | 2);
-    buffer_append_varint(out, bytes.len);
-    buffer_append_slice(out, bytes);
+    buffer_append_counted(out, bytes);
 }
 
 /* Most structs are short, so we leave one byte for the length, and move the longer ones. */

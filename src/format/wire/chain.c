@@ -283,3 +283,11 @@ chain_copy(const struct chain *c, uint8_t *out)
         out += l->length;
     }
 }
+
+struct t4_slice
+chain_flatten(const struct chain *c, struct buffer *out)
+{
+    chain_copy(c, buffer_reserve(out, c->length + 1)); /* so its data is never NULL */
+    out->len += c->length;
+    return buffer_slice(out);
+}

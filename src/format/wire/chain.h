@@ -18,7 +18,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-#include "base/slice.h"
+#include "base/buffer.h"
 
 /*
  * Counts the bytes of all blocks that were made for it, wherever they are held.  A block
@@ -101,5 +101,7 @@ void chain_cut(struct chain *c, uint32_t n_links);
 void chain_count(struct chain *c, struct block_account *a);
 /* Copies the whole message to `out`, which must have room for c->length bytes. */
 void chain_copy(const struct chain *c, uint8_t *out);
+/* Appends the message to `out`, and returns all that `out` then holds. */
+struct t4_slice chain_flatten(const struct chain *c, struct buffer *out);
 
 #endif

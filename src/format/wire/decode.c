@@ -43,6 +43,30 @@ wire_read_header(struct t4_slice message, struct response_header *out)
     return !r.bad;
 }
 
+struct wire_field
+wire_find_field(struct t4_slice message, uint32_t number)
+{
+    struct byte_reader r = reader_of(message);
+    struct wire_field f;
+
+    while (wire_next_field(&r, &f))
+        if (f.number == number)
+            return f;
+    return (struct wire_field){.bytes = slice_of("", 0)};
+}
+
+int64_t
+wire_response_revision(const struct chain *response)
+{
+    struct response_header header = {};
+    struct buffer bytes = {};
+
+    wire_read_header(wire_find_field(chain_flatten(response, &bytes), PB_HEADER).bytes,
+                     &header);
+    buffer_free(&bytes);
+    return header.revision;
+}
+
 bool
 wire_read_key_value(struct t4_slice message, struct key_value *out)
 {

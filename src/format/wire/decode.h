@@ -10,8 +10,6 @@
 #ifndef WIRE_DECODE_H
 #define WIRE_DECODE_H
 
-#include <stdbool.h>
-
 #include "base/encode.h"
 #include "format/wire/encode.h"
 
@@ -23,6 +21,10 @@ struct wire_field {
 
 /* Returns false at the end, or if the message is malformed (then r->bad is set). */
 bool wire_next_field(struct byte_reader *r, struct wire_field *f);
+/* The first field with this number, or else an empty one. */
+struct wire_field wire_find_field(struct t4_slice message, uint32_t number);
+/* The revision in a response's header. */
+int64_t wire_response_revision(const struct chain *response);
 /* Both results borrow from the message.  False: malformed. */
 bool wire_read_header(struct t4_slice message, struct response_header *out);
 bool wire_read_key_value(struct t4_slice message, struct key_value *out);

@@ -10,8 +10,6 @@
 #ifndef WIRE_ENCODE_H
 #define WIRE_ENCODE_H
 
-#include <stdbool.h>
-
 #include "format/wire/chain.h"
 
 /* The storage version in snapshots: both etcd 3.6 and 3.7 restore it. */

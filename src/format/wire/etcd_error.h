@@ -9,8 +9,6 @@
 #ifndef WIRE_ETCD_ERROR_H
 #define WIRE_ETCD_ERROR_H
 
-#include <stdbool.h>
-
 #include "base/error.h"
 
 enum etcd_error {

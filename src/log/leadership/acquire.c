@@ -342,13 +342,11 @@ acquire_note_counters(struct leadership *l, struct error *error)
 void
 acquire_log_creation(const struct leadership *l)
 {
-    char id[24];
-
     if (l->local_end > 0) /* only the store is new */
         return;
-    snprintf(id, sizeof id, "%" PRIx64, l->ids.cluster_id);
     LOG_INFO("created a new database, because the store was empty", "store",
-             object_url(l->options.store), "cluster_id", id, NULL);
+             object_url(l->options.store), "cluster_id", log_hex(l->ids.cluster_id).text,
+             NULL);
 }
 
 /*

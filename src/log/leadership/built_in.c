@@ -12,7 +12,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/log.h"
 #include "log/leadership/leadership_int.h"
@@ -97,11 +96,9 @@ acquire_built_in(struct leadership *l, struct leadership_acquired *out,
 
 /* Refuses any entry that appeared after the join: no other server may write here. */
 static t4_status
-no_more(void *arg, uint64_t index, struct t4_slice entry, const struct segment *segment,
+no_more(void *, uint64_t index, struct t4_slice, const struct segment *segment,
         struct error *error)
 {
-    (void)arg;
-    (void)entry;
     error_set(error, T4_E_PRECONDITION,
               "entry %" PRIu64 " was put into the built-in store by another server "
               "(term %" PRIu64 ")",

@@ -8,6 +8,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/units.h"
 #include "log/leadership/leadership_int.h"
 
 /* A read of the chain after the newest checkpoint. */
@@ -25,18 +26,6 @@ struct reading {
     void *arg;
 };
 
-static uint64_t
-smaller(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static uint64_t
-larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 /* A later leader may have given the same indexes to other entries. */
 static void
 reach(struct reading *r, uint64_t index, uint64_t term)
@@ -51,11 +40,10 @@ on_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment 
          struct error *error)
 {
     struct reading *r = arg;
-    struct byte_reader head = reader_of(entry);
     struct entry e;
     t4_status status;
 
-    CHECK(entry_decode_head(&head, &e)); /* the reader has checked it */
+    CHECK(entry_head(entry, &e)); /* the reader has checked it */
     if (r->foreign == 0 && r->term != 0 && e.term > r->term)
         r->foreign = index;
     if (e.kind == ENTRY_RESET)
@@ -170,9 +158,8 @@ choose_base(const struct leadership *l, const struct wal_remains *r, uint64_t fl
 }
 
 static t4_status
-skip_entry(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
+skip_entry(void *, uint64_t, struct t4_slice, struct error *)
 {
-    (void)arg, (void)index, (void)entry, (void)error;
     return T4_OK;
 }
 

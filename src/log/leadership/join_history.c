@@ -7,16 +7,11 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/units.h"
 #include "format/codec/codec.h"
 #include "log/leadership/join_int.h"
 
 #define SLOTS_BACK 64u /* how far we look for the segment before the remembered place */
-
-static uint64_t
-larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
 
 /* --- the two sides ------------------------------------------------------------------ */
 
@@ -272,10 +267,9 @@ join_verify_place(struct leadership *l, struct error *error)
 }
 
 static t4_status
-stop_at_entry(void *is_found, uint64_t index, struct t4_slice entry,
-              const struct segment *segment, struct error *error)
+stop_at_entry(void *is_found, uint64_t, struct t4_slice, const struct segment *,
+              struct error *error)
 {
-    (void)index, (void)entry, (void)segment;
     *(bool *)is_found = true;
     return error_set(error, T4_E_CANCELLED, "the rest of the log is not needed");
 }

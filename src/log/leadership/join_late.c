@@ -28,19 +28,18 @@ static bool
 replaces_tail(struct leadership *l, struct t4_slice entry)
 {
     const struct era *era = eras_newest(join_eras(l));
-    struct byte_reader r = reader_of(entry);
     struct entry_state last;
     struct entry e;
 
-    return entry_decode_head(&r, &e) && e.index > l->applied && era != NULL &&
+    return entry_head(entry, &e) && e.index > l->applied && era != NULL &&
            era->after + 1 < e.index &&
            join_own_state(l, l->local_end, &last, &(struct error){0}) == T4_OK &&
            e.term > last.term;
 }
 
 static t4_status
-expect_entry(void *arg, uint64_t index, struct t4_slice entry,
-             const struct segment *segment, struct error *error)
+expect_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment *,
+             struct error *error)
 {
     struct join *j = arg;
     bool same = false;
@@ -48,7 +47,6 @@ expect_entry(void *arg, uint64_t index, struct t4_slice entry,
                            ? join_compare_entry(j, index, entry, &same, error)
                            : T4_OK;
 
-    (void)segment;
     j->is_behind = index > j->l->local_end ||
                    (status == T4_OK && !same && replaces_tail(j->l, entry));
     if (status == T4_OK ? !same : error->cause == CAUSE_DIVERGENT_TAIL)

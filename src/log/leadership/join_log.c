@@ -21,10 +21,9 @@ static t4_status
 note_newest(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct entry_state *newest = arg;
-    struct byte_reader r = reader_of(bytes);
     struct entry e;
 
-    if (!entry_decode_head(&r, &e))
+    if (!entry_head(bytes, &e))
         return error_set(error, T4_E_CORRUPT, "entry %" PRIu64 " cannot be decoded",
                          index);
     *newest = (struct entry_state){e.revision, e.time_ms, e.term};

@@ -7,8 +7,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/log.h"
 #include "format/jump.h"
@@ -17,11 +15,8 @@
 void
 join_report_jump(const char *why, const struct entry *reset)
 {
-    char from[24], to[24];
-
-    snprintf(from, sizeof from, "%" PRId64, reset->reset.base_revision);
-    snprintf(to, sizeof to, "%" PRId64, reset->revision);
-    LOG_WARN(why, "newest_kept", from, "revision", to, NULL);
+    LOG_WARN(why, "newest_kept", log_i64(reset->reset.base_revision).text, "revision",
+             log_i64(reset->revision).text, NULL);
 }
 
 static const char *

@@ -30,12 +30,10 @@ static t4_status
 note_tail_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct tail_facts *f = arg;
-    struct byte_reader r = reader_of(bytes);
     struct entry e;
     t4_status status;
 
-    (void)index;
-    if (!entry_decode_head(&r, &e))
+    if (!entry_head(bytes, &e))
         return error_set(error, T4_E_CORRUPT, "entry %" PRIu64 " cannot be decoded",
                          index);
     if (f->first_revision == 0) {
@@ -126,15 +124,14 @@ void
 join_report_tail(struct join *j, const char *message)
 {
     struct saved_tail *t = &j->saved;
-    char count[24], revisions[48];
+    char revisions[48];
 
     if (t->entries == 0)
         return;
-    snprintf(count, sizeof count, "%" PRIu64, t->entries);
     snprintf(revisions, sizeof revisions, "%" PRId64 "-%" PRId64, t->first_revision,
              t->last_revision);
-    LOG_WARN(message, "entries", count, "saved", t->path, "revisions", revisions, "hint",
-             "t4 wal export --file shows them", NULL);
+    LOG_WARN(message, "entries", log_u64(t->entries).text, "saved", t->path, "revisions",
+             revisions, "hint", "t4 wal export --file shows them", NULL);
     t->entries = 0;
 }
 

@@ -9,14 +9,12 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "format/jump.h"
 #include "log/leadership/join_int.h"
-#include "log/leadership/recovery.h"
 #include "log/replication/replication.h"
 
 #define RESTORED_TRIES 10u
@@ -198,11 +196,10 @@ look_for_jump(struct agreement *a, uint64_t index, struct t4_slice entry,
               struct error *error)
 {
     struct join *j = a->join;
-    struct byte_reader r = reader_of(entry);
     struct entry e;
 
     if (!join_is_member(j->l) || a->last >= j->l->local_end || index > a->end ||
-        !entry_decode_head(&r, &e))
+        !entry_head(entry, &e))
         return T4_E_CANCELLED;
     if (e.kind != ENTRY_RESET)
         return T4_OK;
@@ -212,14 +209,13 @@ look_for_jump(struct agreement *a, uint64_t index, struct t4_slice entry,
 }
 
 static t4_status
-extend_agreement(void *arg, uint64_t index, struct t4_slice entry,
-                 const struct segment *segment, struct error *error)
+extend_agreement(void *arg, uint64_t index, struct t4_slice entry, const struct segment *,
+                 struct error *error)
 {
     struct agreement *a = arg;
     bool same = false;
     t4_status status;
 
-    (void)segment;
     if (a->is_known)
         return look_for_jump(a, index, entry, error);
     status = index <= a->limit ? join_compare_entry(a->join, index, entry, &same, error)
@@ -299,14 +295,13 @@ choose_beginning(struct leadership *l, struct chain_floor *place)
 }
 
 static t4_status
-look_at_entry(void *arg, uint64_t index, struct t4_slice entry,
-              const struct segment *segment, struct error *error)
+look_at_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment *,
+              struct error *error)
 {
     struct join *j = arg;
     bool same = true;
     t4_status status = T4_OK;
 
-    (void)segment;
     if (index <= j->l->local_end && join_tail_was_acknowledged(j->l, index - 1))
         status = join_compare_entry(j, index, entry, &same, error);
     return status == T4_OK && !same ? join_refuse_tail(j, index - 1, error) : status;
@@ -435,17 +430,14 @@ begin_from_checkpoint(struct join *j, struct checkpoint_object *out, struct erro
             if ((status = leadership_pause(l, RESTORED_PAUSE_NS, error)) == T4_OK)
                 status = l->options.rebase(l->options.arg, out, j->keeps_engine, error);
     for (uint32_t i = 1; i < m->n_checkpoints && status == T4_E_CORRUPT; i++) {
-        char revision[24];
-
         if (checkpoint_is_restored(&m->checkpoint[i - 1]))
             break; /* an older one would undo the restore */
         if (objectlog_fetch_checkpoint(l->chain, &m->checkpoint[i], out, &other) !=
                 T4_OK ||
             out->place.next_slot < m->archive.next_slot)
             continue;
-        snprintf(revision, sizeof revision, "%" PRId64, out->revision);
         LOG_WARN("the newest checkpoint is damaged; beginning from an older one",
-                 "reason", error->message, "revision", revision, NULL);
+                 "reason", error->message, "revision", log_i64(out->revision).text, NULL);
         status = l->options.rebase(l->options.arg, out, j->keeps_engine, &other);
         if (status != T4_OK && status != T4_E_CORRUPT)
             *error = other;
@@ -746,12 +738,9 @@ join_logs(struct leadership *l, const struct previous_lock *joint, uint64_t term
     l->memory.led_term = term;
     l->memory.joining = false;
     status = settle(l, joint, error);
-    if (status == T4_OK && j.appended > 0) {
-        char count[24];
-
-        snprintf(count, sizeof count, "%" PRIu64, j.appended);
-        LOG_INFO("the log was fetched from the object store", "entries", count, NULL);
-    }
+    if (status == T4_OK && j.appended > 0)
+        LOG_INFO("the log was fetched from the object store", "entries",
+                 log_u64(j.appended).text, NULL);
     l->ids.generation = j.generation;
     join_describe(&j, !whole, out);
     return status;

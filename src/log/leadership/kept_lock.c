@@ -13,7 +13,6 @@
  */
 #include "base/env/file.h"
 #include "base/log.h"
-#include "base/memory.h"
 #include "format/text.h"
 #include "log/leadership/leadership_int.h"
 
@@ -70,9 +69,8 @@ kept_lock_read(struct leadership *l)
 }
 
 static void
-kept_text(void *kept, const struct env_stat *st, struct buffer *out)
+kept_text(void *kept, const struct env_stat *, struct buffer *out)
 {
-    (void)st;
     text_encode(out, &kept_lock_text, kept);
 }
 
@@ -98,10 +96,8 @@ write_record(struct leadership *l, uint64_t term, int64_t revision)
 t4_status
 leadership_disown_lock(struct env *env, const char *data_dir, struct error *error)
 {
-    char *path = env_path(data_dir, KEPT_LOCK_FILE);
-    t4_status status = env->unlink(env->state, path, error);
+    t4_status status = env_remove_file(env, data_dir, KEPT_LOCK_FILE, error);
 
-    mem_free(path);
     if (status == T4_OK)
         return env->sync_dir(env->state, data_dir, error);
     return status == T4_E_NOTFOUND ? T4_OK : status;

@@ -26,8 +26,6 @@
 #ifndef LEADERSHIP_LEADERSHIP_INT_H
 #define LEADERSHIP_LEADERSHIP_INT_H
 
-#include <stdatomic.h>
-
 #include "base/env/thread.h"
 #include "base/units.h"
 #include "log/leadership/lag.h"

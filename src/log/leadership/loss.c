@@ -619,14 +619,12 @@ struct own_tail {
 };
 
 static t4_status
-count_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
+count_entry(void *arg, uint64_t, struct t4_slice bytes, struct error *)
 {
     struct own_tail *t = arg;
-    struct byte_reader r = reader_of(bytes);
     struct entry e;
 
-    (void)index, (void)error;
-    if (!entry_decode_head(&r, &e))
+    if (!entry_head(bytes, &e))
         return T4_E_CORRUPT;
     t->entries += e.term <= t->term;
     t->has_term |= e.term >= t->term;

@@ -16,8 +16,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/crc32c.h"
 #include "base/env/file.h"
@@ -146,10 +144,7 @@ own_slots_are_older(const struct leadership *l, uint64_t slot)
 void
 own_slots_forget(struct env *env, const char *data_dir)
 {
-    char *path = env_path(data_dir, NAME);
-
-    env->unlink(env->state, path, NULL);
-    mem_free(path);
+    env_remove_file(env, data_dir, NAME, NULL);
 }
 
 /* A term can outlast a re-seed. */
@@ -187,9 +182,8 @@ leadership_last_upload(struct env *env, const char *data_dir)
 /* --- restoring ---------------------------------------------------------------------- */
 
 static t4_status
-add_entry(void *raw, uint64_t index, struct t4_slice entry, struct error *error)
+add_entry(void *raw, uint64_t, struct t4_slice entry, struct error *)
 {
-    (void)index, (void)error;
     segment_entry_append(raw, entry);
     return T4_OK;
 }
@@ -303,17 +297,13 @@ own_slots_restore(const struct leadership *l, struct objectlog *chain,
         n_restored += is_swapped;
     }
     out->has_restored = n_restored > 0;
-    if (out->has_restored) {
-        char count[24];
-
-        snprintf(count, sizeof count, "%" PRIu64, n_restored);
+    if (out->has_restored)
         LOG_WARN(
             "objects of the store's log were damaged, and were uploaded again from "
             "this disk",
-            "objects", count, "hint",
+            "objects", log_u64(n_restored).text, "hint",
             "find out whether the store syncs what it acknowledges, and run t4 verify",
             NULL);
-    }
     buffer_free(&object);
     buffer_free(&found);
     buffer_free(&notes);
@@ -405,6 +395,5 @@ own_slots_end_check(struct leadership *l)
         object_cancel(k->store);
         thread_join(&k->thread);
     }
-    if (k->store != NULL)
-        object_close(k->store);
+    object_close(k->store);
 }

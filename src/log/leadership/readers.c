@@ -77,7 +77,7 @@ readers_tend(struct leadership *l)
         status = uploads_write(store, l->check.timeout_ns, &r, &ignored);
     } else if (r.found == UPLOADS_UNREADABLE) {
         /* A reader with another user or seal key may wait behind it, for a number below this. */
-        r.asked = l->options.env->wall_ns(l->options.env->state) / MILLISECOND;
+        r.asked = env_wall_ms(l->options.env);
         status = uploads_write(store, l->check.timeout_ns, &r, &ignored);
     } else if (r.asked == r.answered && must_ask_itself(l, now)) {
         k->own = ++r.asked;

@@ -12,12 +12,8 @@
  */
 #include "log/leadership/recovery.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "base/hints.h"
 #include "base/log.h"
-#include "format/entry.h"
 #include "log/leadership/leadership_int.h"
 
 #define CLAIM_SECONDS 75u /* a leader with members reads the lock once a minute */
@@ -132,13 +128,11 @@ recovery_give_up_damage(struct objectlog *chain, struct recovery *r, struct erro
 {
     struct chain_end end = {0};
     t4_status status = read_to_damage(chain, true, &end, r, error);
-    char revision[24];
 
-    snprintf(revision, sizeof revision, "%" PRId64, r->last.revision);
     if (status == T4_OK && end.n_damaged > 0)
         LOG_WARN("giving up the damaged end of a log", "store",
-                 object_url(objectlog_options(chain)->store), "newest_kept", revision,
-                 NULL);
+                 object_url(objectlog_options(chain)->store), "newest_kept",
+                 log_i64(r->last.revision).text, NULL);
     return status;
 }
 

@@ -9,15 +9,13 @@
 
 /* Only a database without a checkpoint keeps its slots, and may find its own uploads there. */
 static t4_status
-note_entry(void *arg, uint64_t index, struct t4_slice entry,
-           const struct segment *segment, struct error *error)
+note_entry(void *arg, uint64_t index, struct t4_slice entry, const struct segment *,
+           struct error *)
 {
-    struct byte_reader r = reader_of(entry);
     struct batch *end = arg;
     struct entry e;
 
-    (void)segment, (void)error;
-    if (entry_decode_head(&r, &e))
+    if (entry_head(entry, &e))
         *end = (struct batch){.last = index,
                               .revision = e.revision,
                               .compacted = e.kind != ENTRY_NORMAL ? e.compact_revision

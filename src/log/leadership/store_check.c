@@ -98,11 +98,10 @@ leadership_saw_lock(struct leadership *l, const struct lock_object *lock)
 /* --- reading ------------------------------------------------------------------------ */
 
 static t4_status
-find_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
+find_listed(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct finding *f = arg;
 
-    (void)info;
     if (slice_equal(key, slice_str(f->key)))
         f->verdict = UNDECIDED;
     return T4_OK;
@@ -135,12 +134,11 @@ lock_version(struct leadership *l, struct t4_slice text, struct object_version *
 }
 
 static t4_status
-manifest_version(struct leadership *l, struct t4_slice text, struct object_version *out)
+manifest_version(struct leadership *, struct t4_slice text, struct object_version *out)
 {
     struct manifest_object manifest = {0};
     t4_status status = manifest_decode(text, &manifest);
 
-    (void)l;
     *out = VERSION_OF(&manifest);
     return status;
 }

@@ -60,19 +60,14 @@ read_file(struct env *env, const char *data_dir, struct store_memory *m,
           struct error *error)
 {
     char *path = env_path(data_dir, NAME), text[FILE_MAX];
-    struct env_file *file = NULL;
     size_t got = 0;
-    t4_status status = env->open(env->state, path, ENV_READONLY, &file, error);
+    t4_status status = env_read_start(env, path, text, sizeof text, &got, error);
 
-    if (status == T4_OK) {
-        status = env->pread(env->state, file, text, sizeof text, 0, &got, error);
-        env->close(env->state, file);
-        if (status == T4_OK && !parse(slice_of(text, got), m)) {
-            status = error_set(error, T4_E_CORRUPT, "the file %s is damaged", path);
-            error_at(error, FILE_OP_READ, path);
-            error_hint(error, "delete it: the server rebuilds it from the store, but "
-                              "then cannot detect a store that was rolled back");
-        }
+    if (status == T4_OK && !parse(slice_of(text, got), m)) {
+        status = error_set(error, T4_E_CORRUPT, "the file %s is damaged", path);
+        error_at(error, FILE_OP_READ, path);
+        error_hint(error, "delete it: the server rebuilds it from the store, but "
+                          "then cannot detect a store that was rolled back");
     }
     mem_free(path);
     return status;
@@ -83,11 +78,9 @@ store_memory_read(struct leadership *l, struct error *error)
 {
     struct env *env = l->options.env;
     t4_status status = read_file(env, l->data_dir, &l->memory, error);
-    char *path = env_path(l->data_dir, REFUSED_NAME);
 
-    l->was_refused = l->options.wants_majority &&
-                     env->stat(env->state, path, &(struct env_stat){0}, NULL) == T4_OK;
-    mem_free(path);
+    l->was_refused =
+        l->options.wants_majority && env_has_file(env, l->data_dir, REFUSED_NAME);
     l->stored = l->memory;
     return status == T4_E_NOTFOUND ? T4_OK : status;
 }
@@ -124,9 +117,8 @@ leadership_recall(struct env *env, const char *data_dir,
 }
 
 static void
-memory_text(void *arg, const struct env_stat *st, struct buffer *text)
+memory_text(void *arg, const struct env_stat *, struct buffer *text)
 {
-    (void)st;
     text_encode(text, &store_memory_text, arg);
 }
 
@@ -152,13 +144,6 @@ store_memory_write(struct leadership *l, struct error *error)
     return status;
 }
 
-static void
-refusal_text(void *arg, const struct env_stat *st, struct buffer *out)
-{
-    (void)arg, (void)st;
-    buffer_printf(out, "The store has gone on without some writes of this directory.\n");
-}
-
 /* Voters need no store to elect a leader, so refused ones could revive their old history. */
 void
 store_memory_note_verdict(struct leadership *l, t4_status status, const struct error *why)
@@ -167,15 +152,15 @@ store_memory_note_verdict(struct leadership *l, t4_status status, const struct e
 
     if (status == T4_E_INVALID && why->cause == CAUSE_DIVERGENT_TAIL &&
         l->options.wants_majority && !l->was_refused) {
-        l->was_refused = env_replace_file(env, l->data_dir, REFUSED_NAME, refusal_text,
-                                          NULL, &(struct error){0}) == T4_OK;
+        l->was_refused =
+            env_replace_file(
+                env, l->data_dir, REFUSED_NAME, env_fill_text,
+                "The store has gone on without some writes of this directory.\n",
+                &(struct error){0}) == T4_OK;
     } else if (status == T4_OK && l->was_refused) {
-        char *path = env_path(l->data_dir, REFUSED_NAME);
-
         /* If a power failure brings the file back, the next start only asks the store. */
-        env->unlink(env->state, path, NULL);
+        env_remove_file(env, l->data_dir, REFUSED_NAME, NULL);
         l->was_refused = false;
-        mem_free(path);
     }
 }
 

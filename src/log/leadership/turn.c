@@ -23,7 +23,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/hints.h"
 #include "base/log.h"

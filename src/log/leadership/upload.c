@@ -17,10 +17,8 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/log.h"
-#include "base/memory.h"
 #include "format/entry.h"
 #include "log/leadership/leadership_int.h"
 #include "log/objectlog/hosted.h"
@@ -214,7 +212,6 @@ gather(struct leadership *l, struct batch *b, uint64_t limit, struct error *erro
             return error_wrap(error, "reading the log for the upload"), status;
     }
     while (l->raw.len < l->options.set.segment_bytes && b->last < limit) {
-        struct byte_reader r;
         struct t4_slice bytes;
         struct entry e;
         uint64_t index;
@@ -224,8 +221,7 @@ gather(struct leadership *l, struct batch *b, uint64_t limit, struct error *erro
             return T4_OK;
         if (status != T4_OK)
             return status;
-        r = reader_of(bytes);
-        if (index != b->last + 1 || !entry_decode_head(&r, &e))
+        if (index != b->last + 1 || !entry_head(bytes, &e))
             return error_set(error, T4_E_CORRUPT,
                              "entry %" PRIu64 " of the local log cannot be uploaded",
                              b->last + 1);
@@ -521,11 +517,10 @@ struct last_segment {
 };
 
 static t4_status
-measure_tail(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
+measure_tail(void *arg, uint64_t, struct t4_slice entry, struct error *)
 {
     struct last_segment *s = arg;
 
-    (void)index, (void)error;
     s->tail_bytes += wal_frame_size(entry.len);
     if (entry_needs_large_segment(entry)) /* so the data format allows one */
         s->room = ENTRY_BYTES_MAX + SMALL_ENTRY_MAX / 2;
@@ -533,11 +528,10 @@ measure_tail(void *arg, uint64_t index, struct t4_slice entry, struct error *err
 }
 
 static t4_status
-gather_tail(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
+gather_tail(void *arg, uint64_t index, struct t4_slice entry, struct error *)
 {
     struct last_segment *s = arg;
 
-    (void)error;
     if (s->tail_bytes <= s->room)
         segment_entry_append(&s->raw, entry);
     else

@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/env/boot.h"
 #include "base/memory.h"
 #include "base/units.h"
@@ -65,7 +66,7 @@ advance(struct update *u, struct error *error)
         is_same_boot || u->list.n == 0 ? T4_OK : ask_store(u, &passed, error);
 
     /* Only now, or the next update would count the time of that request again. */
-    now.wall_ms = o->env->wall_ns(o->env->state) / MILLISECOND;
+    now.wall_ms = env_wall_ms(o->env);
     now.boot_ms = env_now_ns(o->env) / MILLISECOND;
     by_wall = now.wall_ms > then.wall_ms ? now.wall_ms - then.wall_ms : 0;
     if (is_same_boot)
@@ -83,14 +84,6 @@ advance(struct update *u, struct error *error)
 
 /* --- the list ----------------------------------------------------------------------- */
 
-static int
-by_id(const void *a, const void *b)
-{
-    uint64_t x = ((const struct age *)a)->id, y = ((const struct age *)b)->id;
-
-    return (x > y) - (x < y);
-}
-
 /* Gives the things their ages, and makes them the list. */
 static void
 merge(struct update *u, struct age *things, size_t n)
@@ -102,7 +95,7 @@ merge(struct update *u, struct age *things, size_t n)
 
     for (struct age *t = things; t < things + n; t++) {
         const struct age *known =
-            l->n > 0 ? bsearch(t, l->at, l->n, sizeof *t, by_id) : NULL;
+            l->n > 0 ? bsearch(t, l->at, l->n, sizeof *t, u64_order) : NULL;
 
         t->ms = known != NULL ? known->ms : 0;
         if (known != NULL)
@@ -118,20 +111,19 @@ merge(struct update *u, struct age *things, size_t n)
     l->n = kept + n_added;
     l->at = mem_realloc(l->at, l->n * sizeof *l->at);
     memcpy(l->at + kept, added, n_added * sizeof *added);
-    qsort(l->at, l->n, sizeof *l->at, by_id);
+    qsort(l->at, l->n, sizeof *l->at, u64_order);
     u->must_save |= n_added > 0;
     mem_free(added);
     mem_free(is_named);
 }
 
 static void
-credit(struct update *u, struct age *thing, size_t n)
+credit(struct update *u, struct age *thing, size_t)
 {
     struct age_list *l = &u->list;
     struct age *known =
-        l->n > 0 ? bsearch(thing, l->at, l->n, sizeof *thing, by_id) : NULL;
+        l->n > 0 ? bsearch(thing, l->at, l->n, sizeof *thing, u64_order) : NULL;
 
-    (void)n;
     u->must_save = true;
     if (known != NULL && known->ms < thing->ms)
         known->ms = thing->ms;
@@ -139,7 +131,7 @@ credit(struct update *u, struct age *thing, size_t n)
         return;
     l->at = mem_realloc(l->at, (l->n + 1) * sizeof *l->at);
     l->at[l->n++] = *thing;
-    qsort(l->at, l->n, sizeof *l->at, by_id);
+    qsort(l->at, l->n, sizeof *l->at, u64_order);
 }
 
 /* --- the object --------------------------------------------------------------------- */
@@ -230,9 +222,8 @@ ages_store(const struct objectlog_options *o, const char *key,
     struct buffer text = {0};
     t4_status status;
 
-    u.list.as_of =
-        (struct clock_reading){env_boot_id(o->env), env_now_ns(o->env) / MILLISECOND,
-                               o->env->wall_ns(o->env->state) / MILLISECOND};
+    u.list.as_of = (struct clock_reading){
+        env_boot_id(o->env), env_now_ns(o->env) / MILLISECOND, env_wall_ms(o->env)};
     status = save(&u, &text, error);
     buffer_free(&text);
     return status;

@@ -19,7 +19,6 @@
 #include <inttypes.h>
 
 #include "base/hints.h"
-#include "base/memory.h"
 #include "format/entry.h"
 #include "log/objectlog/objectlog_int.h"
 
@@ -47,12 +46,11 @@ struct listing {
 };
 
 static t4_status
-take_name(void *arg, struct t4_slice key, const struct t4_object_info *info)
+take_name(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct listing *l = arg;
     struct span name;
 
-    (void)info;
     if (!archive_key_parse(key, &name.first, &name.last) || name.last < l->slot)
         return T4_OK;
     if (name.first > l->slot && ++l->n_later > NAMES_AHEAD) {
@@ -259,7 +257,6 @@ read_archive(struct objectlog *c, const char *key, const struct archive *a,
         t->next_slot = s->slot + 1;
         if (s->skipped) {
             t->term = s->term > t->term ? s->term : t->term;
-            t->ignored++;
             continue;
         }
         status =
@@ -316,19 +313,16 @@ objectlog_read_archives(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
 /* --- making ------------------------------------------------------------------------- */
 
 static t4_status
-note_first(void *arg, uint64_t index, struct t4_slice entry,
-           const struct segment *segment, struct error *error)
+note_first(void *arg, uint64_t index, struct t4_slice entry, const struct segment *,
+           struct error *)
 {
     struct archive_slot *s = arg;
-    struct byte_reader r = reader_of(entry);
     struct entry e;
 
-    (void)error;
-    if (s->first_index == 0 && entry_decode_head(&r, &e)) {
+    if (s->first_index == 0 && entry_head(entry, &e)) {
         s->first_index = index;
         s->first_revision = e.revision;
     }
-    (void)segment;
     return T4_OK;
 }
 

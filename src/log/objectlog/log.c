@@ -4,7 +4,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/hints.h"
 #include "base/usage/usage.h"
@@ -46,10 +45,9 @@ deliver(struct objectlog *c, const char *key, const struct segment *s,
         return objectlog_broken(key, error, "its entries cannot be decompressed");
     r = reader_of(buffer_slice(&c->raw));
     for (; status == T4_OK && segment_entry_next(&r, &entry); index++) {
-        struct byte_reader head = reader_of(entry);
         struct entry e;
 
-        if (!entry_decode_head(&head, &e) || e.index != index)
+        if (!entry_head(entry, &e) || e.index != index)
             return objectlog_broken(key, error,
                                     "an entry is not the one that belongs there");
         *revision = e.revision;
@@ -84,24 +82,18 @@ objectlog_accept_decoded(struct objectlog *c, const char *key, struct t4_slice o
         return error_hint(error, RECOVER_HINT);
     }
     /* A leftover of a fenced leader: the term rule of chain.pml. */
-    if (s->term < t->term) {
-        t->ignored++;
+    if (s->term < t->term)
         return T4_OK;
-    }
     t->term = s->term;
     if (s->fence) {
         /* A repair that knows of no leader writes 0. */
         if (s->writer != 0 && s->writer != c->options.incarnation) {
-            if (s->writer != t->foreign_writer)
-                t->earlier_term = t->foreign_term;
             t->foreign_fence = true;
-            t->foreign_writer = s->writer;
             t->foreign_term = s->term;
             t->own_term = 0;
         } else if (s->writer != 0 && t->own_term == 0) {
             t->own_term = s->term;
         }
-        t->ignored++;
         return T4_OK;
     }
     if (memcmp(s->previous, t->hash, HASH_BYTES) != 0) {

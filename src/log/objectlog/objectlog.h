@@ -115,6 +115,8 @@ struct objectlog *objectlog_new(const struct objectlog_options *options);
 const struct objectlog_options *objectlog_options(const struct objectlog *c);
 /* Waits for requests in progress (at most timeout_ns; object_cancel() ends them). */
 void objectlog_close(struct objectlog *c);
+/* The same for a handle whose store is a view that was opened for it.  It closes both. */
+void objectlog_close_with_view(struct objectlog *c);
 /*
  * For a restore, which has set options.restoring: like objectlog_bootstrap(), but with
  * this lock and manifest (counter and put id are filled in), and with lock->holder as the
@@ -224,12 +226,11 @@ typedef t4_status objectlog_entry_fn(void *arg, uint64_t index, struct t4_slice 
 struct objectlog_tail {
     uint64_t next_slot, last_index, term; /* term: the highest one seen */
     uint8_t hash[HASH_BYTES];
-    int64_t revision;           /* after the last entry that was read; 0: none was */
-    uint64_t segments, ignored; /* accepted data segments, and skipped objects */
+    int64_t revision;  /* after the last entry that was read; 0: none was */
+    uint64_t segments; /* accepted data segments */
     /* A fence of another data directory follows the last accepted data segment. */
     bool foreign_fence;
-    uint64_t foreign_term, foreign_writer; /* of the last of those */
-    uint64_t earlier_term; /* of the last one by another directory than that; 0: none */
+    uint64_t foreign_term; /* of the last of those */
     uint64_t own_term;     /* of our first fence after the last of those; 0: none */
 };
 /*
@@ -386,6 +387,9 @@ t4_status objectlog_fetch_version(struct objectlog *c, const char *key, size_t l
                                            struct error *error);
 t4_status objectlog_walk(struct objectlog *c, const char *prefix, const char *after,
                          t4_list_fn *fn, void *arg, struct error *error);
+/* For a listing: adds all objects but a probe's to the uint32_t. */
+t4_status objectlog_count_objects(void *arg, struct t4_slice key,
+                                  const struct t4_object_info *info);
 /* Walks log/.  It also names the archives that a directory store finds too damaged to list. */
 t4_status objectlog_walk_archives(struct objectlog *c, t4_list_fn *fn, void *arg,
                                   struct error *error);

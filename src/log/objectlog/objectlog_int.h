@@ -18,8 +18,6 @@
 #ifndef OBJECTLOG_OBJECTLOG_INT_H
 #define OBJECTLOG_OBJECTLOG_INT_H
 
-#include <stdatomic.h>
-
 #include "base/env/lazy.h"
 #include "format/archive.h"
 #include "format/codec/codec.h"
@@ -161,9 +159,6 @@ t4_status objectlog_read_lock(struct objectlog *c, struct error *error);
 [[nodiscard]] t4_status objectlog_create_lock(struct objectlog *c,
                                               const struct lock_object *first,
                                               struct error *error);
-/* For a listing: adds all objects but a probe's to the uint32_t. */
-t4_status objectlog_count_objects(void *arg, struct t4_slice key,
-                                  const struct t4_object_info *info);
 t4_status objectlog_read_manifest(struct objectlog *c, struct error *error);
 /* Swaps the lock to `next`, which becomes the current one if that succeeds. */
 [[nodiscard]] t4_status objectlog_swap_lock(struct objectlog *c,

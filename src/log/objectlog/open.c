@@ -107,11 +107,10 @@ read_cluster(struct objectlog *c, struct error *error)
 }
 
 t4_status
-objectlog_count_objects(void *arg, struct t4_slice key, const struct t4_object_info *info)
+objectlog_count_objects(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     uint32_t *n = arg;
 
-    (void)info;
     *n += !slice_has_prefix(key, slice_str(PROBE_PREFIX));
     return T4_OK;
 }
@@ -388,6 +387,15 @@ objectlog_close(struct objectlog *c)
     mutex_destroy(&c->note_lock);
     mutex_destroy(&c->lock);
     mem_free(c);
+}
+
+void
+objectlog_close_with_view(struct objectlog *c)
+{
+    struct object_store *view = objectlog_options(c)->store;
+
+    objectlog_close(c);
+    object_close(view);
 }
 
 const struct lock_object *

@@ -9,11 +9,9 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdio.h>
 
 #include "base/hints.h"
 #include "base/log.h"
-#include "base/memory.h"
 #include "log/objectlog/objectlog_int.h"
 
 #define PACED_NS UINT64_C(600000000000) /* manifest writes, after one was throttled */
@@ -152,11 +150,10 @@ struct request {
 };
 
 static bool
-note_and_pause(void *request, unsigned tries, uint64_t ns, struct error *error)
+note_and_pause(void *request, unsigned, uint64_t ns, struct error *error)
 {
     struct request *r = request;
 
-    (void)tries;
     note_failure(r->log, ++r->failures, false, error);
     r->is_stopped = pause_for(r->log, ns, error) != T4_OK;
     return !r->is_stopped;
@@ -501,11 +498,10 @@ objectlog_replace(struct objectlog *c, const char *key, struct t4_slice body,
 }
 
 static t4_status
-strike_if_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
+strike_if_listed(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct t4_slice *wanted = arg;
 
-    (void)info;
     if (slice_equal(key, *wanted))
         wanted->len = 0;
     return T4_OK;

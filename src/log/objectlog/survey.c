@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "base/hints.h"
+#include "base/units.h"
 #include "format/entry.h"
 #include "format/site.h"
 #include "format/text.h"
@@ -17,12 +18,6 @@
 #define SEAL_MAGIC "t4seal"
 
 static constexpr size_t LATER_SLOTS_MAX = 64; /* that we read after a gap */
-
-static uint64_t
-higher(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
 
 /* --- `cluster`, the manifest and the lock ------------------------------------------- */
 
@@ -109,9 +104,7 @@ last_revision(const struct segment *s)
 
     decompress_append(&raw, s->payload, s->raw_bytes);
     for (all = reader_of(buffer_slice(&raw)); segment_entry_next(&all, &entry);) {
-        struct byte_reader head = reader_of(entry);
-
-        entry_decode_head(&head, &e);
+        entry_head(entry, &e);
     }
     buffer_free(&raw);
     return e.revision;
@@ -222,10 +215,9 @@ note_entry(void *reading, uint64_t index, struct t4_slice entry,
            const struct segment *segment, struct error *error)
 {
     const struct reading *r = reading;
-    struct byte_reader head = reader_of(entry);
     struct entry e;
 
-    if (index == segment->last_index && entry_decode_head(&head, &e)) {
+    if (index == segment->last_index && entry_head(entry, &e)) {
         r->survey->time_ms = e.time_ms;
         r->survey->segment_term = segment->term;
     }
@@ -272,7 +264,7 @@ static void
 extend(struct reach *r, const struct chain_slot *slot)
 {
     r->slot = slot->number;
-    r->index = higher(r->index, slot->head.last_index);
+    r->index = larger(r->index, slot->head.last_index);
     if (slot->revision > r->revision)
         r->revision = slot->revision;
 }
@@ -308,15 +300,15 @@ weigh_later_slots(const struct objectlog *c, uint64_t gap, struct log_survey *s)
             s->vanished = slot->number;
         if (slot->state == SLOT_SEGMENT || slot->state == SLOT_UNREAD) {
             s->last_segment = slot->number;
-            s->later_term = higher(s->later_term, o->term);
+            s->later_term = larger(s->later_term, o->term);
         }
         s->has_only_fences &= o->fence;
-        term = higher(term, o->term);
+        term = larger(term, o->term);
         /* Only a segment gives up others, because a fence's leader may not have finished. */
         if (slot->state != SLOT_SEGMENT ||
             segment_was_given_up(&c->manifest, slot->number, o->term, segment_term))
             continue;
-        segment_term = higher(segment_term, o->term);
+        segment_term = larger(segment_term, o->term);
         if (o->term >= t->term)
             extend(&s->pending, slot);
         if (segment_proves_gap(o, slot->number - gap, t->term, t->last_index))
@@ -399,13 +391,13 @@ describe_end(struct objectlog *c, struct log_survey *s, uint64_t down_to,
         const struct chain_slot *slot = &slots[i];
         const struct segment *o = &slot->head;
 
-        e->highest_term = higher(e->highest_term, o->term);
+        e->highest_term = larger(e->highest_term, o->term);
         if (o->last_index > e->known_index) {
             e->known_index = o->last_index;
             e->known_revision = slot->revision;
         }
         if (slot->state == SLOT_SEGMENT && slot->number >= down_to && e->n_damaged == 0)
-            e->last_term = higher(e->last_term, o->term);
+            e->last_term = larger(e->last_term, o->term);
         if (slot->state == SLOT_SEGMENT && slot->number < e->first &&
             slot->number < down_to) {
             e->intact = (struct chain_floor){slot->number + 1, o->term,
@@ -414,7 +406,7 @@ describe_end(struct objectlog *c, struct log_survey *s, uint64_t down_to,
             break;
         }
         if (slot->state == SLOT_MARKED)
-            marked_term = higher(marked_term, o->term);
+            marked_term = larger(marked_term, o->term);
         if (slot->state == SLOT_DAMAGED && e->n_damaged++ == 0)
             e->last_damaged = slot->number;
         if ((slot->state == SLOT_DAMAGED || slot->state == SLOT_MARKED) &&
@@ -584,7 +576,7 @@ objectlog_read_to_end(struct objectlog *c, objectlog_entry_fn *fn, void *arg,
     *tail = s.tail;
     *lost_to =
         status == T4_OK && may_go_on
-            ? higher(s.proven.index, higher(s.by_checkpoint.index, s.by_lock.index))
+            ? larger(s.proven.index, larger(s.by_checkpoint.index, s.by_lock.index))
             : 0;
     log_survey_free(&s);
     return status;

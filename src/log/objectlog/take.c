@@ -16,7 +16,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/crc32c.h"
 #include "base/hints.h"
@@ -194,11 +193,10 @@ take_lock(struct objectlog *c, uint64_t least, struct error *error)
 
 /* *lowest is the first slot that was not listed so far. */
 static t4_status
-pass_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
+pass_listed(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     uint64_t *lowest = arg, slot;
 
-    (void)info;
     if (!slot_key_parse(key, &slot))
         return T4_OK;
     *lowest += slot == *lowest;
@@ -652,8 +650,7 @@ objectlog_refill(struct objectlog *c, uint64_t term, const char *key,
         status =
             objectlog_replace_version(c, key, &(struct t4_object_info){0}, body, error);
     } else if (status == T4_OK) {
-        buffer_clear(&c->scratch);
-        buffer_append_slice(&c->scratch, body);
+        buffer_assign(&c->scratch, body);
         status = replace_lost(c, key, exists ? &old : NULL, error);
         buffer_free(&c->scratch);
     }

@@ -240,7 +240,7 @@ announce_commit(struct cluster *c)
     }
 }
 
-void
+static void
 leader_broadcast(struct cluster *c)
 {
     for (uint32_t i = 0; i < c->o.nodes; i++)

@@ -36,7 +36,6 @@
 #ifndef LOG_REPLICATION_H
 #define LOG_REPLICATION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum {

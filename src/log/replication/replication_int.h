@@ -110,7 +110,6 @@ void leader_announce(struct cluster *c, uint32_t count, uint64_t allowance);
 void leader_read(struct cluster *c, uint32_t from, uint64_t id);
 void leader_rule(struct cluster *c, const struct cluster_set *set);
 void leader_send(struct cluster *c, uint32_t to);
-void leader_broadcast(struct cluster *c);
 bool leader_hears(const struct cluster *c, uint32_t peer);
 /* Whether most servers are out of this leader's reach, or do not keep up with it. */
 bool leader_fails_majority(const struct cluster *c);

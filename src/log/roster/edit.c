@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "log/roster/edit.h"
+#include "base/parse.h"
 
 #include <stdio.h>
 
@@ -13,12 +14,6 @@ struct peer_url {
     struct t4_slice text;
     struct t4_slice host, port; /* empty for the path of a Unix socket */
 };
-
-static int
-lower(int c)
-{
-    return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c;
-}
 
 /* Reads the next of several URLs, which the service has validated. */
 static bool
@@ -55,7 +50,7 @@ points_to(const struct peer_url *u, struct t4_slice host, struct t4_slice port)
     bool same = host.len > 0 && u->host.len == host.len && slice_equal(u->port, port);
 
     for (size_t i = 0; same && i < host.len; i++)
-        same = lower(u->host.data[i]) == lower(host.data[i]);
+        same = ascii_lower(u->host.data[i]) == ascii_lower(host.data[i]);
     return same;
 }
 

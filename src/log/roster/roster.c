@@ -289,16 +289,14 @@ add_self(struct roster *r, struct server_list *list, bool *yields, struct error 
 /* --- the local copy ----------------------------------------------------------------- */
 
 static void
-fill_copy(void *list, const struct env_stat *st, struct buffer *text)
+fill_copy(void *list, const struct env_stat *, struct buffer *text)
 {
-    (void)st;
     servers_encode(text, list);
 }
 
 static void
-fill_addresses(void *list, const struct env_stat *st, struct buffer *text)
+fill_addresses(void *list, const struct env_stat *, struct buffer *text)
 {
-    (void)st;
     addresses_encode(text, list);
 }
 
@@ -937,11 +935,10 @@ roster_change(struct roster *r, const struct roster_edit *edit, roster_done *don
 }
 
 static void
-read_again(void *arg, enum roster_outcome outcome)
+read_again(void *arg, enum roster_outcome)
 {
     struct roster *r = arg;
 
-    (void)outcome;
     r->n_outdated--;
 }
 

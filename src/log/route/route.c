@@ -48,9 +48,8 @@ route_side(struct route *r)
 /* --- which store counts ------------------------------------------------------------- */
 
 static t4_status
-refuse_listed(void *arg, struct t4_slice key, const struct t4_object_info *info)
+refuse_listed(void *, struct t4_slice key, const struct t4_object_info *)
 {
-    (void)arg, (void)info;
     return slice_equal(key, slice_str(TRANSIT_KEY)) ? T4_E_UNAVAILABLE : T4_OK;
 }
 
@@ -345,7 +344,7 @@ route_look(const struct object_store *store, struct route_view *out)
     if (r == NULL)
         return false;
     mutex_lock(&r->lock);
-    *out = (struct route_view){r->source, r->direct, r->to, r->question, r->has_moved};
+    *out = (struct route_view){r->source, r->direct, r->question, r->has_moved};
     mutex_unlock(&r->lock);
     return true;
 }

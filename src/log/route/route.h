@@ -31,7 +31,6 @@ const char *route_tenant_path(const struct object_store *catalog,
 
 struct route_view {
     struct object_store *source, *target; /* main's; requests to them bypass the route */
-    const char *to;                       /* the target's URL without wrappers */
     uint64_t question;                    /* as the last request has seen it */
     bool has_moved;
 };

@@ -23,6 +23,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "format/entry.h"
 #include "log/wal/wal_int.h"
@@ -413,23 +414,12 @@ wal_group_free(struct wal_group *g)
 
 /* --- writing ------------------------------------------------------------------------ */
 
-static bool
-decode_head(const uint8_t *frame, struct entry *e)
-{
-    struct byte_reader r = reader_of(entry_in(frame));
-
-    return entry_decode_head(&r, e);
-}
-
 static struct part *
 add_part(struct wal *w, struct segment *s, size_t position, uint64_t offset, size_t from)
 {
     struct part *p;
 
-    if (w->part_count == w->part_capacity) {
-        w->part_capacity = w->part_capacity * 2 + 4;
-        w->parts = mem_realloc(w->parts, w->part_capacity * sizeof *w->parts);
-    }
+    array_make_room(w->parts, w->part_count, w->part_capacity);
     p = &w->parts[w->part_count++];
     *p = (struct part){.segment = s,
                        .position = position,
@@ -484,7 +474,7 @@ plan(struct wal *w, const struct wal_group *g, bool roll, int64_t *revision,
         struct entry e;
 
         size = frame_size_at(frame);
-        if (!decode_head(frame, &e) || e.index != last + 1)
+        if (!entry_head(entry_in(frame), &e) || e.index != last + 1)
             return error_set(error, T4_E_INVALID,
                              "the log ends at index %" PRIu64
                              ", but the next entry to write does not follow it",
@@ -588,7 +578,7 @@ add_points(struct segment *s, const struct part *p, const struct wal_group *g)
         if (offset <
             (known->count > 0 ? known->at[known->count - 1].offset : 0) + POINT_DISTANCE)
             continue;
-        if (decode_head(g->frames.data + at, &e))
+        if (entry_head(entry_in(g->frames.data + at), &e))
             points_add(&s->points, offset, e.index, e.revision);
     }
 }
@@ -617,11 +607,7 @@ commit_plan(struct wal *w, const struct wal_group *g)
         if (s->before_revision < 0 && g->first_index == s->first_index)
             s->before_revision = g->first_revision;
         if (!s->dirty) {
-            if (w->unsynced_count == w->unsynced_capacity) {
-                w->unsynced_capacity = w->unsynced_capacity * 2 + 4;
-                w->unsynced = mem_realloc(w->unsynced, w->unsynced_capacity *
-                                                           sizeof(struct segment *));
-            }
+            array_make_room(w->unsynced, w->unsynced_count, w->unsynced_capacity);
             w->unsynced[w->unsynced_count++] = s;
             s->dirty = true;
         }

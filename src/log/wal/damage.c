@@ -28,12 +28,6 @@
 
 /* --- damaged or torn? --------------------------------------------------------------- */
 
-static bool
-is_zero(const uint8_t *p, size_t n)
-{
-    return n == 0 || (p[0] == 0 && memcmp(p, p + 1, n - 1) == 0);
-}
-
 /* True if a crash may have kept byte `at` of this frame from reaching the disk. */
 static bool
 may_be_unwritten(const uint8_t *p, size_t size, uint64_t offset, size_t at)
@@ -42,8 +36,8 @@ may_be_unwritten(const uint8_t *p, size_t size, uint64_t offset, size_t at)
     size_t from = at > before ? at - before : 0, to = at + SECTOR_BYTES - before;
     size_t cut = at < size - CUT_ZEROS ? at : size - CUT_ZEROS;
 
-    return is_zero(p + from, (to < size ? to : size) - from) ||
-           is_zero(p + cut, size - cut);
+    return bytes_are_zero(p + from, (to < size ? to : size) - from) ||
+           bytes_are_zero(p + cut, size - cut);
 }
 
 static bool
@@ -162,7 +156,7 @@ copy_frames(struct cursor *c, struct env_file *to, struct error *error)
         size_t got;
 
         status = env->pread(env->state, c->file, data, COPY_BYTES, at, &got, error);
-        if (status == T4_OK && !is_zero(data, got))
+        if (status == T4_OK && !bytes_are_zero(data, got))
             status = env->pwrite(env->state, to, data, got, at, error);
     }
     mem_free(data);

@@ -192,12 +192,10 @@ frame_frontier(const struct frame *f, uint64_t before)
 static bool
 parse_entry(struct frame *f, const uint8_t *body, size_t length)
 {
-    struct byte_reader r;
     struct entry e;
 
     f->entry = slice_of(body + 1, length - 1);
-    r = reader_of(f->entry);
-    if (!entry_decode_head(&r, &e) || f->synced_through >= e.index)
+    if (!entry_head(f->entry, &e) || f->synced_through >= e.index)
         return false;
     f->index = e.index;
     f->term = e.term;

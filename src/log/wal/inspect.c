@@ -23,6 +23,7 @@
  */
 #include <inttypes.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "log/wal/wal_int.h"
 
@@ -147,10 +148,7 @@ add_place(struct inspect *s, const struct place *p)
 {
     if (s->giving)
         return;
-    if (s->n_places == s->places_capacity) {
-        s->places_capacity = s->places_capacity * 2 + 4;
-        s->places = mem_realloc(s->places, s->places_capacity * sizeof *s->places);
-    }
+    array_make_room(s->places, s->n_places, s->places_capacity);
     s->places[s->n_places++] = *p;
 }
 

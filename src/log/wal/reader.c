@@ -16,6 +16,7 @@
  */
 #include <inttypes.h>
 
+#include "base/array.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "log/wal/wal_int.h"
@@ -120,16 +121,8 @@ make_index(struct wal *w, struct segment *s, struct error *error)
 static struct point
 point_below(const struct segment *s, int64_t revision)
 {
-    size_t low = 0, high = s->points.count;
+    size_t low = partition_point(i, s->points.count, s->points.at[i].revision < revision);
 
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-
-        if (s->points.at[middle].revision < revision)
-            low = middle + 1;
-        else
-            high = middle;
-    }
     if (low > 0)
         return s->points.at[low - 1];
     return (struct point){SEGMENT_HEADER_BYTES, s->first_index, s->before_revision};

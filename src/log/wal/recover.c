@@ -544,14 +544,11 @@ wal_bytes_from(struct wal *w, uint64_t index)
 /* --- cutting ------------------------------------------------------------------------ */
 
 static t4_status
-note_revision(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
+note_revision(void *arg, uint64_t, struct t4_slice bytes, struct error *)
 {
-    struct byte_reader r = reader_of(bytes);
     struct entry e;
 
-    (void)index;
-    (void)error;
-    *(int64_t *)arg = entry_decode_head(&r, &e) ? e.revision : -1;
+    *(int64_t *)arg = entry_head(bytes, &e) ? e.revision : -1;
     return T4_OK;
 }
 

@@ -17,6 +17,7 @@
 
 #include "base/env/file.h"
 #include "base/memory.h"
+#include "base/units.h"
 #include "format/entry.h"
 #include "log/wal/wal_int.h"
 
@@ -37,12 +38,6 @@ struct search {
     wal_replay_fn *take;
     void *arg;
 };
-
-static uint64_t
-larger(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
 
 bool
 wal_is_unreadable(t4_status status, const struct error *error)
@@ -275,12 +270,11 @@ static t4_status
 copy_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error)
 {
     struct copy *c = arg;
-    struct byte_reader r = reader_of(bytes);
     struct entry e;
 
     if (index <= c->last)
         return T4_OK;
-    if (index != c->last + 1 || !entry_decode_head(&r, &e))
+    if (index != c->last + 1 || !entry_head(bytes, &e))
         return lacks_entry(c, error);
     wal_group_add(&c->group, ++c->last, e.revision, bytes);
     return c->group.frames.len >= CHUNK_BYTES ? write_group(c, error) : T4_OK;
@@ -367,10 +361,8 @@ remove_partial(const struct folders *f, struct error *error)
 
     for (size_t at = 0; at < names.len && status == T4_OK;) {
         const char *name = (const char *)names.data + at;
-        char *path = env_path(f->partial, name);
 
-        status = f->env->unlink(f->env->state, path, error);
-        mem_free(path);
+        status = env_remove_file(f->env, f->partial, name, error);
         at += strlen(name) + 1;
     }
     buffer_free(&names);
@@ -407,15 +399,14 @@ t4_status
 wal_repair(const struct wal_options *options, const char *parent,
            const struct wal_repair *plan, char **folder, struct error *error)
 {
-    char *reserve = env_path(options->dir, RESERVE_NAME);
     struct folders f;
     t4_status status;
 
     CHECK(plan->remains.has_end && plan->base <= plan->remains.last);
     *folder = NULL;
     name_folders(&f, options, parent);
-    f.env->unlink(f.env->state, reserve, NULL); /* the copy may need its room */
-    mem_free(reserve);
+    env_remove_file(f.env, options->dir, RESERVE_NAME,
+                    NULL); /* the copy may need its room */
     status = build(options, f.partial, plan, error);
     if (status != T4_OK) {
         remove_partial(&f, NULL);

@@ -19,7 +19,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/encode.h"
+#include "base/env/file.h"
 #include "base/memory.h"
 #include "log/wal/wal_int.h"
 
@@ -67,19 +69,8 @@ take_name(void *arg, const char *name)
 
     if (!segment_name_parse(name, &number))
         return;
-    if (n->count == n->capacity) {
-        n->capacity = n->capacity * 2 + 16;
-        n->numbers = mem_realloc(n->numbers, n->capacity * sizeof *n->numbers);
-    }
+    array_make_room(n->numbers, n->count, n->capacity);
     n->numbers[n->count++] = number;
-}
-
-static int
-compare_numbers(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-    return x < y ? -1 : x > y;
 }
 
 t4_status
@@ -90,7 +81,7 @@ segment_numbers(const struct wal *w, uint64_t **numbers, size_t *count,
     t4_status status = w->env->list(w->env->state, w->options.dir, take_name, &n, error);
 
     if (n.count > 0)
-        qsort(n.numbers, n.count, sizeof *n.numbers, compare_numbers);
+        qsort(n.numbers, n.count, sizeof *n.numbers, u64_order);
     *numbers = n.numbers;
     *count = n.count;
     return status;
@@ -99,10 +90,7 @@ segment_numbers(const struct wal *w, uint64_t **numbers, size_t *count,
 void
 points_add(struct points *p, uint64_t offset, uint64_t index, int64_t revision)
 {
-    if (p->count == p->capacity) {
-        p->capacity = p->capacity * 2 + 4;
-        p->at = mem_realloc(p->at, p->capacity * sizeof *p->at);
-    }
+    array_make_room(p->at, p->count, p->capacity);
     p->at[p->count++] = (struct point){offset, index, revision};
 }
 
@@ -174,7 +162,6 @@ segment_load(struct wal *w, uint64_t number, struct segment **out, struct error 
     uint8_t data[SEGMENT_HEADER_BYTES + START_FRAME_BYTES];
     struct segment_header h = {0};
     struct env_stat st = {0};
-    struct env_file *file;
     struct segment *s;
     char path[PATH_BYTES];
     t4_status status;
@@ -183,11 +170,7 @@ segment_load(struct wal *w, uint64_t number, struct segment **out, struct error 
     segment_path(w, number, path);
     status = w->env->stat(w->env->state, path, &st, error);
     if (status == T4_OK)
-        status = w->env->open(w->env->state, path, ENV_READONLY, &file, error);
-    if (status != T4_OK)
-        return status;
-    status = w->env->pread(w->env->state, file, data, sizeof data, 0, &got, error);
-    w->env->close(w->env->state, file);
+        status = env_read_start(w->env, path, data, sizeof data, &got, error);
     if (status != T4_OK)
         return status;
     memset(data + got, 0, sizeof data - got);

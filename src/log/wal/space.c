@@ -17,8 +17,8 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "log/wal/wal_int.h"
 
@@ -199,10 +199,7 @@ install(struct wal *w, size_t position, struct segment *s)
 
     mutex_lock(&w->lock);
     if (position == w->count) {
-        if (w->count == w->capacity) {
-            w->capacity = w->capacity * 2 + 16;
-            w->segments = mem_realloc(w->segments, w->capacity * sizeof *w->segments);
-        }
+        array_make_room(w->segments, w->count, w->capacity);
         w->count++;
     } else {
         replaced = w->segments[position];

@@ -48,14 +48,12 @@ copy_entry(struct trim *t, uint64_t *index, struct error *error)
     struct segment *s = t->copy;
     size_t at = t->frames.len;
     struct t4_slice bytes;
-    struct byte_reader r;
     struct entry e;
     t4_status status = wal_reader_next(t->reader, s->last_index, index, &bytes, error);
 
     if (status != T4_OK)
         return status == T4_E_NOTFOUND ? T4_E_BUSY : status; /* the log was cut */
-    r = reader_of(bytes);
-    CHECK(entry_decode_head(&r, &e)); /* or its frame would be invalid */
+    CHECK(entry_head(bytes, &e)); /* or its frame would be invalid */
     if (*index == s->log_end) {
         s->before_revision = e.revision;
         frame_append_start(&t->frames, &(struct frame){.generation = s->generation,

@@ -21,9 +21,6 @@
 #ifndef WAL_WAL_INT_H
 #define WAL_WAL_INT_H
 
-#include <stdatomic.h>
-
-#include "base/assert.h"
 #include "base/env/thread.h"
 #include "base/hints.h"
 #include "log/wal/frame_int.h"

@@ -199,7 +199,7 @@ queue_copy_request(struct catchup *k, uint64_t peer, struct t4_slice message)
             place = r;
     if (place != NULL && message.len <= COPY_REQUEST_MAX) {
         place->peer = peer;
-        key_assign(&place->message, message);
+        buffer_assign(&place->message, message);
         lazy_wake(&k->source);
     }
 }
@@ -213,7 +213,7 @@ catchup_deliver(struct catchup *k, uint64_t peer, struct t4_slice message)
         return false;
     mutex_lock(&k->lock);
     if (peer == k->peer && m.id == k->id && m.number == k->number) {
-        key_assign(&k->part, message);
+        buffer_assign(&k->part, message);
         condition_signal(&k->arrived);
     } else if (m.kind <= CATCHUP_CLOSE && m.id != k->id) {
         queue_copy_request(k, peer, message);

@@ -22,7 +22,6 @@
 #ifndef NODE_CATCHUP_INT_H
 #define NODE_CATCHUP_INT_H
 
-#include "base/bounds.h"
 #include "base/units.h"
 #include "node/catchup/catchup_message_int.h"
 #include "node/cluster.h"

@@ -8,9 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/env/file.h"
 #include "base/log.h"
-#include "base/memory.h"
 #include "data/mvcc/sweep.h"
 #include "format/copies.h"
 #include "format/segment.h"
@@ -274,8 +272,7 @@ catchup_receive(struct catchup *k, uint64_t peer, uint64_t least, uint64_t *lack
         status = compare_with_copy(&r, wish.generation, error);
     staged_log_close(&r.log);
     mvcc_free(r.mvcc);
-    if (r.engine != NULL)
-        engine_close(r.engine);
+    engine_close(r.engine);
     buffer_free(&r.question);
     buffer_free(&r.message);
     if (status == T4_OK)

@@ -6,8 +6,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/log.h"
 #include "base/memory.h"
@@ -76,7 +74,6 @@ open_session(struct core *c, struct copy_session *s, struct t4_slice wish,
     struct leadership_recollection memory;
     t4_status status = leadership_recall(c->options.env, c->data_dir, &memory, error);
     uint64_t first;
-    char peer[24];
 
     if (status != T4_OK)
         return status;
@@ -100,8 +97,8 @@ open_session(struct core *c, struct copy_session *s, struct t4_slice wish,
         first = wal_first_index(c->wal);
     d->bytes = limits_used(c->member->limits) + wal_bytes_from(c->wal, first);
     s->sent = d->base = first - 1;
-    snprintf(peer, sizeof peer, "%" PRIx64, s->peer);
-    LOG_INFO("sending this server's data to a peer", "member", peer, NULL);
+    LOG_INFO("sending this server's data to a peer", "member", log_hex(s->peer).text,
+             NULL);
     return wal_reader_open_at(c->wal, first, &s->entries, error);
 }
 

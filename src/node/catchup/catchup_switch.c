@@ -68,10 +68,9 @@ staged_log_sync(struct staged_log *s, struct error *error)
 t4_status
 staged_log_add(struct staged_log *s, struct t4_slice entry, struct error *error)
 {
-    struct byte_reader r = reader_of(entry);
     struct entry e;
 
-    if (!entry_decode_head(&r, &e) || e.index != s->last + 1 || e.term == 0)
+    if (!entry_head(entry, &e) || e.index != s->last + 1 || e.term == 0)
         return error_set(error, T4_E_CORRUPT,
                          "log entry %" PRIu64 " is missing or damaged", s->last + 1);
     wal_group_add(&s->group, ++s->last, e.revision, entry);
@@ -88,9 +87,8 @@ staged_log_close(struct staged_log *s)
 }
 
 static void
-description_text(void *description, const struct env_stat *st, struct buffer *out)
+description_text(void *description, const struct env_stat *, struct buffer *out)
 {
-    (void)st;
     copy_description_append(out, description);
 }
 
@@ -131,11 +129,10 @@ struct tail {
 static t4_status
 keep_entry(void *arg, uint64_t index, struct t4_slice entry, struct error *error)
 {
-    struct byte_reader r = reader_of(entry);
     struct tail *t = arg;
     struct entry e;
 
-    if (index == t->copy->last && entry_decode_head(&r, &e))
+    if (index == t->copy->last && entry_head(entry, &e))
         t->term = e.term;
     else if (t->term == 0)
         return error_set(error, T4_E_PRECONDITION, "this server's log has passed it");

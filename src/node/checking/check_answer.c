@@ -119,11 +119,11 @@ note_slice(struct checking *k, const struct digest_slice *s, bool agrees)
 
     k->answer.slice_ns = core_now(k->core);
     if (slice_equal(s->lo, check_sweep_begin()))
-        key_assign(agreed, s->lo);
+        buffer_assign(agreed, s->lo);
     if (slice_compare(s->lo, buffer_slice(agreed)) > 0)
         buffer_clear(agreed);
     else if (agrees && slice_compare(s->hi, buffer_slice(agreed)) > 0)
-        key_assign(agreed, s->hi);
+        buffer_assign(agreed, s->hi);
     if (!slice_equal(buffer_slice(agreed), check_sweep_end()))
         return;
     buffer_free(agreed);

@@ -132,7 +132,7 @@ ask_for_slice(struct checking *k)
     if (!(o.is_overtaken || (o.is_incomplete && k->ask.is_urgent)) ||
         ++k->ask.repeats > REPEATS_MAX) {
         k->ask.repeats = 0;
-        key_assign(&k->ask.next, buffer_slice(&end));
+        buffer_assign(&k->ask.next, buffer_slice(&end));
     }
     if (slice_equal(buffer_slice(&k->ask.next), check_sweep_end())) {
         buffer_free(&k->ask.next);
@@ -186,7 +186,7 @@ consider_sweep(struct checking *k, uint64_t now)
     k->ask.is_wanted = false;
     k->ask.sweep_ns = now;
     k->ask.sweep_index = index;
-    key_assign(&k->ask.next, check_sweep_begin());
+    buffer_assign(&k->ask.next, check_sweep_begin());
 }
 
 static uint64_t

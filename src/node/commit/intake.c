@@ -234,9 +234,8 @@ resume(struct intake *in, uint64_t now)
 /* --- the queue ------------------------------------------------------------------------------ */
 
 static bool
-is_express(const struct fair_lane *l, const void *unused)
+is_express(const struct fair_lane *l, const void *)
 {
-    (void)unused;
     return l->is_express;
 }
 
@@ -341,8 +340,8 @@ call_worker(struct intake *in)
     }
 }
 
-static void
-wake_worker(struct intake *in)
+void
+intake_wake(struct intake *in)
 {
     mutex_lock(&in->lock);
     call_worker(in);
@@ -389,12 +388,6 @@ await_paused(struct intake *in)
     return is_due;
 }
 
-void
-intake_wake(struct intake *in)
-{
-    wake_worker(in);
-}
-
 bool
 intake_is_stalled(const struct intake *in)
 {
@@ -407,7 +400,7 @@ intake_resume(struct intake *in)
     is_over_budget(in); /* a flush may have given memory back */
     if (atomic_load(&in->stalled) && !must_wait(in) &&
         atomic_exchange(&in->stalled, false))
-        wake_worker(in);
+        intake_wake(in);
 }
 
 uint32_t
@@ -510,7 +503,7 @@ drain(struct intake *in, bool worker)
                 return;
         }
         if (handed_over && !worker) {
-            wake_worker(in);
+            intake_wake(in);
             return;
         }
     }
@@ -653,7 +646,7 @@ intake_release_held(struct intake *in, uint64_t now)
     any = in->held != NULL;
     mutex_unlock(&in->lock);
     if (admits)
-        wake_worker(in);
+        intake_wake(in);
     request_answer_all(refused, ETCD_STORE_IS_INCOMPLETE);
     return any;
 }

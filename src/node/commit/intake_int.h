@@ -88,6 +88,7 @@ void intake_resubmit(struct intake *in, struct node_request *r);
 struct own_request {
     struct node_request request;
     _Atomic bool is_under_way;
+    _Atomic bool has_failed; /* the keeper's last try, for lack of space or of data */
 };
 bool own_request_is_under_way(const struct own_request *o);
 void own_request_over(struct own_request *o);

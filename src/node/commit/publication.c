@@ -5,6 +5,7 @@
  */
 #include "node/commit/publication_int.h"
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "base/prefetch.h"
 #include "base/trace/trace.h"
@@ -247,10 +248,7 @@ static void
 add_late_lease(struct publication *p, int64_t id, uint64_t answered)
 {
     ASSERT(mutex_is_held(&p->lock));
-    if (p->n_late == p->late_capacity) {
-        p->late_capacity = p->late_capacity * 2 + 16;
-        p->late = mem_realloc(p->late, p->late_capacity * sizeof *p->late);
-    }
+    array_make_room(p->late, p->n_late, p->late_capacity);
     p->late[p->n_late++] = (struct late_lease){id, core_lease_now(p->core), answered};
 }
 

@@ -21,12 +21,6 @@ struct times {
     int64_t boot, wall, store; /* store 0: unknown */
 };
 
-static int64_t
-wall_ms(const struct server_clock *c)
-{
-    return (int64_t)(c->env->wall_ns(c->env->state) / MILLISECOND);
-}
-
 static bool
 agree(int64_t a, int64_t b)
 {
@@ -37,7 +31,7 @@ void
 server_clock_init(struct server_clock *c, struct env *env, struct object_store *store)
 {
     *c = (struct server_clock){.env = env, .store = store};
-    c->offset = wall_ms(c) - (int64_t)(env_now_ns(env) / MILLISECOND);
+    c->offset = (int64_t)env_wall_ms(c->env) - (int64_t)(env_now_ns(env) / MILLISECOND);
     mutex_init(&c->lock);
 }
 
@@ -62,8 +56,8 @@ wait_ms(const struct server_clock *c, struct times t)
 static struct times
 update(struct server_clock *c)
 {
-    struct times t = {(int64_t)(env_now_ns(c->env) / MILLISECOND), wall_ms(c),
-                      object_time_ms(c->store)};
+    struct times t = {(int64_t)(env_now_ns(c->env) / MILLISECOND),
+                      (int64_t)env_wall_ms(c->env), object_time_ms(c->store)};
     int64_t offset = t.wall - t.boot;
 
     ASSERT(mutex_is_held(&c->lock));
@@ -92,7 +86,7 @@ update(struct server_clock *c)
 uint64_t
 server_clock_now_ms(struct server_clock *c, uint64_t boot_ns)
 {
-    int64_t now = wall_ms(c);
+    int64_t now = (int64_t)env_wall_ms(c->env);
     struct times t;
 
     if (!c->has_step &&

@@ -50,12 +50,10 @@ void
 core_free(struct core *c)
 {
     /* mvcc uses the engine. Unlock the directory last: another server may be waiting. */
-    if (c->wal != NULL)
-        wal_close(c->wal);
+    wal_close(c->wal);
     mvcc_free(c->mvcc);
     blocks_free(&c->pool);
-    if (c->engine != NULL)
-        engine_close(c->engine);
+    engine_close(c->engine);
     identity_close(c);
     server_clock_free(&c->own_clock);
     store_loss_free(c);

@@ -10,7 +10,6 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/units.h"
 #include "format/text.h"
 #include "node/cluster.h"
 #include "node/core/core_int.h"
@@ -27,12 +26,6 @@ static const char *const what_follows[] = {
     [DIVERGENCE_CHECKING] =
         "it has rebuilt itself, and serves again once its peers agree",
     [DIVERGENCE_WAITING] = "it keeps its log and waits; " RECOVER_HINT};
-
-static uint64_t
-wall_ms(const struct core *c)
-{
-    return c->options.env->wall_ns(c->options.env->state) / MILLISECOND;
-}
 
 /* --- the alarm ---------------------------------------------------------------------- */
 
@@ -56,13 +49,10 @@ enter(struct core *c, enum divergence_phase phase)
 static void
 log_alarm(const struct divergence_state *s)
 {
-    char rebuilds[16];
-
-    snprintf(rebuilds, sizeof rebuilds, "%u", s->rebuilds);
     LOG_ERROR("DIVERGED: this server's data differs from the cluster's, so it refuses "
               "its clients",
               "reason", s->reason, "next", what_follows[s->phase], "earlier_rebuilds",
-              rebuilds, NULL);
+              log_u64(s->rebuilds).text, NULL);
 }
 
 /* A difference that survives a new engine is in the log.  One that survives both is not ours
@@ -72,7 +62,7 @@ raise_alarm(struct core *c, const char *reason, bool may_rebuild, bool suspects_
 {
     struct divergence *d = &c->divergence;
     struct divergence_state *s = &d->state, said;
-    uint64_t now = wall_ms(c);
+    uint64_t now = env_wall_ms(c->options.env);
     bool has_survived;
 
     mutex_lock(&d->lock);
@@ -175,9 +165,8 @@ static const struct text_line lines[] = {
 const struct text_record divergence_text = TEXT_RECORD("t4-diverged", 1, lines);
 
 static void
-write_text(void *state, const struct env_stat *st, struct buffer *out)
+write_text(void *state, const struct env_stat *, struct buffer *out)
 {
-    (void)st;
     text_encode(out, &divergence_text, state);
 }
 
@@ -207,16 +196,12 @@ read_file(struct env *env, const char *data_dir, struct divergence_state *s,
           struct error *error)
 {
     char *path = env_path(data_dir, FILE_NAME), text[512];
-    struct env_file *file;
-    t4_status status = env->open(env->state, path, ENV_READONLY, &file, error);
-    size_t got = 0;
+    size_t got;
+    t4_status status = env_read_start(env, path, text, sizeof text, &got, error);
 
     mem_free(path);
-    if (status != T4_OK)
-        return status;
-    status = env->pread(env->state, file, text, sizeof text, 0, &got, error);
-    env->close(env->state, file);
-    *s = parse(slice_of(text, got));
+    if (status == T4_OK)
+        *s = parse(slice_of(text, got));
     return status;
 }
 
@@ -279,7 +264,7 @@ divergence_open(struct core *c, bool *is_wrong, struct error *error)
         s->phase = DIVERGENCE_LEFT;
         s->suspects_log = true;
         s->rebuilds = 0;
-        s->found_ms = s->found_ms != 0 ? s->found_ms : wall_ms(c);
+        s->found_ms = s->found_ms != 0 ? s->found_ms : env_wall_ms(c->options.env);
     }
     if (s->phase == DIVERGENCE_LEAVING || s->phase == DIVERGENCE_WAITING)
         log_alarm(s);

@@ -11,8 +11,6 @@
 #ifndef NODE_DIVERGENCE_INT_H
 #define NODE_DIVERGENCE_INT_H
 
-#include <stdatomic.h>
-
 #include "base/env/lazy.h"
 #include "base/error.h"
 

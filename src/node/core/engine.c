@@ -17,9 +17,7 @@
 #include "base/env/file.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/units.h"
 #include "data/sort/sort.h"
-#include "data/txn/request.h"
 #include "node/core/core_int.h"
 #include "node/reseed.h"
 
@@ -33,37 +31,22 @@
 
 /* --- damage ------------------------------------------------------------------------- */
 
-static void
-doom_text(void *arg, const struct env_stat *st, struct buffer *out)
-{
-    (void)arg;
-    (void)st;
-    buffer_append_slice(out, slice_str("The next start rebuilds the engine.\n"));
-}
-
 bool
 core_doom_engine(struct core *c)
 {
     struct error error;
 
     /* Should this fail as well, the next start finds the damage again. */
-    return env_replace_file(c->options.env, c->data_dir, NODE_ENGINE_DOOMED, doom_text,
-                            NULL, &error) == T4_OK;
+    return env_replace_file(c->options.env, c->data_dir, NODE_ENGINE_DOOMED,
+                            env_fill_text, "The next start rebuilds the engine.\n",
+                            &error) == T4_OK;
 }
 
 /* An empty file needs no block of a full disk. */
 static bool
 create_empty_file(struct core *c, const char *name)
 {
-    char *path = env_path(c->data_dir, name);
-    struct env *env = c->options.env;
-    struct env_file *file;
-    bool exists = env->open(env->state, path, ENV_CREATE, &file, NULL) == T4_OK;
-
-    if (exists)
-        env->close(env->state, file);
-    mem_free(path);
-    return exists;
+    return env_create_empty_file(c->options.env, c->data_dir, name, 0, nullptr) == T4_OK;
 }
 
 bool
@@ -111,13 +94,7 @@ core_engine_damaged(void *arg)
 bool
 core_has_file(const struct core *c, const char *name)
 {
-    char *path = env_path(c->data_dir, name);
-    struct env *env = c->options.env;
-    struct env_stat st;
-    bool is_there = env->stat(env->state, path, &st, NULL) == T4_OK;
-
-    mem_free(path);
-    return is_there;
+    return env_has_file(c->options.env, c->data_dir, name);
 }
 
 void
@@ -213,8 +190,7 @@ keep_for_operator(struct core *c, const char *dir, struct error *error)
     struct emptying e = {env, dir, unfinished, T4_OK, error};
     t4_status status;
 
-    snprintf(name, sizeof name, NODE_ENGINE_ASIDE "-%" PRIu64,
-             env->wall_ns(env->state) / MILLISECOND);
+    snprintf(name, sizeof name, NODE_ENGINE_ASIDE "-%" PRIu64, env_wall_ms(env));
     path = env_path(c->data_dir, name);
     status = env->list(env->state, dir, take_out, &e, error);
     if (status == T4_OK || status == T4_E_NOTFOUND)
@@ -328,8 +304,7 @@ core_open_engine(struct core *c, enum old_engine old, struct error *error)
         (!core_has_file(c, NODE_ENGINE_ASIDE) || core_has_file(c, NODE_ASIDE_IS_SOUND));
     t4_status status = T4_OK;
 
-    if (c->engine != NULL)
-        engine_close(c->engine);
+    engine_close(c->engine);
     c->engine = NULL;
     core_remove_file(c, DELETED_ASIDE);
     note_aside(c, core_has_file(c, NODE_ENGINE_ASIDE));

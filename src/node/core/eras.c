@@ -7,7 +7,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "base/env/file.h"
-#include "base/memory.h"
 #include "format/epoch.h"
 #include "format/text.h"
 #include "node/core/core_int.h"
@@ -66,18 +65,14 @@ core_recall_eras(struct core *c, struct era_list *out)
 void
 core_forget_saved_eras(struct core *c)
 {
-    char *path = env_path(c->data_dir, FILE_NAME);
-
-    c->options.env->unlink(c->options.env->state, path, NULL);
-    mem_free(path);
+    env_remove_file(c->options.env, c->data_dir, FILE_NAME, NULL);
     c->eras.knows_file = true;
     c->eras.file_tag = 0;
 }
 
 static void
-write_text(void *list, const struct env_stat *st, struct buffer *out)
+write_text(void *list, const struct env_stat *, struct buffer *out)
 {
-    (void)st;
     text_begin(out, KIND, FORMAT);
     eras_write_lines(out, list);
     text_end(out);

@@ -9,8 +9,6 @@
 #ifndef NODE_ERAS_INT_H
 #define NODE_ERAS_INT_H
 
-#include <stdatomic.h>
-
 #include "base/env/thread.h"
 #include "node/eras.h"
 

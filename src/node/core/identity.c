@@ -13,7 +13,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/env/file.h"
@@ -66,22 +65,12 @@ node_directory_lock(struct env *env, const char *data_dir, struct env_file **loc
     return status;
 }
 
-static uint64_t
-random_id(struct env *env)
-{
-    uint64_t id = 0;
-
-    while (id == 0)
-        env->random(env->state, &id, sizeof id);
-    return id;
-}
-
 /* A cluster still knows it as the same directory, but no lock names it as it is now. */
 static void
 renew_incarnation(struct core *c)
 {
     c->identity.incarnation =
-        cluster_incarnation(c->identity.incarnation, random_id(c->options.env));
+        cluster_incarnation(c->identity.incarnation, env_random_id(c->options.env));
 }
 
 /* --- is it a copy? ------------------------------------------------------------------------- */
@@ -108,19 +97,14 @@ place_read(const struct core *c, struct env_stat *written, struct env_stat *now)
 {
     struct env *env = c->options.env;
     char *path = env_path(c->data_dir, "place"), text[FILE_MAX];
-    struct env_file *file = NULL;
     struct identity_file then = {0};
     struct env_stat st;
-    bool is_ours = false;
-    size_t got = 0;
+    size_t got;
+    bool is_ours = env_read_start(env, path, text, FILE_MAX, &got, NULL) == T4_OK &&
+                   env->stat(env->state, path, &st, NULL) == T4_OK &&
+                   text_decode(slice_of(text, got), &place_text, &then) == T4_OK &&
+                   then.id.incarnation == c->identity.incarnation;
 
-    if (env->open(env->state, path, ENV_READONLY, &file, NULL) == T4_OK) {
-        is_ours = env->pread(env->state, file, text, FILE_MAX, 0, &got, NULL) == T4_OK &&
-                  env->stat(env->state, path, &st, NULL) == T4_OK &&
-                  text_decode(slice_of(text, got), &place_text, &then) == T4_OK &&
-                  then.id.incarnation == c->identity.incarnation;
-        env->close(env->state, file);
-    }
     mem_free(path);
     if (is_ours) {
         *written = then.self;
@@ -251,24 +235,17 @@ static void
 remove_note(struct core *c, const char *name)
 {
     struct env *env = c->options.env;
-    char *path = env_path(c->data_dir, name);
 
-    if (env->unlink(env->state, path, NULL) == T4_OK)
+    if (env_remove_file(env, c->data_dir, name, NULL) == T4_OK)
         (void)!env->sync_dir(env->state, c->data_dir, NULL);
-    mem_free(path);
-}
-
-static void
-new_text(void *arg, const struct env_stat *st, struct buffer *out)
-{
-    (void)arg, (void)st;
-    buffer_printf(out, "The log is new, and has not caught up with a leader yet.\n");
 }
 
 t4_status
 identity_note_new_log(struct core *c, struct error *error)
 {
-    return env_replace_file(c->options.env, c->data_dir, WAL_NEW, new_text, NULL, error);
+    return env_replace_file(c->options.env, c->data_dir, WAL_NEW, env_fill_text,
+                            "The log is new, and has not caught up with a leader yet.\n",
+                            error);
 }
 
 uint64_t
@@ -308,13 +285,7 @@ identity_renew(struct core *c, uint64_t lost_index, struct error *error)
 bool
 identity_has_lost_entries(struct core *c)
 {
-    struct env *env = c->options.env;
-    char *path = env_path(c->data_dir, WAL_INCOMPLETE);
-    struct env_stat st;
-    bool exists = env->stat(env->state, path, &st, NULL) == T4_OK;
-
-    mem_free(path);
-    return exists;
+    return env_has_file(c->options.env, c->data_dir, WAL_INCOMPLETE);
 }
 
 void
@@ -328,7 +299,6 @@ identity_record_catching_up(struct core *c)
 t4_status
 identity_raise(struct core *c, uint32_t format, struct error *error)
 {
-    char number[12];
     t4_status status;
 
     if (format <= c->identity.format)
@@ -345,9 +315,8 @@ identity_raise(struct core *c, uint32_t format, struct error *error)
     c->identity.format = format;
     if (c->hub != NULL) /* a format may end tokens */
         watch_hub_recheck(c->hub);
-    snprintf(number, sizeof number, "%u", format);
     LOG_INFO("raised the data format of the directory; earlier versions refuse it",
-             "data_dir", c->data_dir, "data_format", number, NULL);
+             "data_dir", c->data_dir, "data_format", log_u64(format).text, NULL);
     return T4_OK;
 }
 
@@ -513,12 +482,12 @@ identity_open(struct core *c, struct error *error)
 
         c->identity = (struct identity){
             .cluster_id = c->options.new_cluster_id != 0 ? c->options.new_cluster_id
-                                                         : random_id(env),
-            .lineage = random_id(env),
+                                                         : env_random_id(env),
+            .lineage = env_random_id(env),
             .generation = 1,
-            .incarnation = random_id(env),
-            .member_id =
-                c->options.new_member_id != 0 ? c->options.new_member_id : random_id(env),
+            .incarnation = env_random_id(env),
+            .member_id = c->options.new_member_id != 0 ? c->options.new_member_id
+                                                       : env_random_id(env),
             .format = wanted != 0 ? wanted : DATA_FORMAT_NEWEST,
             .fresh = true};
         status = T4_OK;

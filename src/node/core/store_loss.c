@@ -109,9 +109,8 @@ store_loss_load(struct core *c)
 }
 
 static void
-fill(void *loss, const struct env_stat *st, struct buffer *text)
+fill(void *loss, const struct env_stat *, struct buffer *text)
 {
-    (void)st;
     store_loss_encode(text, loss);
 }
 
@@ -121,16 +120,13 @@ store_loss_save(struct core *c)
     struct env *env = c->options.env;
     struct store_loss loss;
     t4_status status;
-    char *path;
 
     if (c->loss.level == c->loss.saved)
         return;
     store_loss_look(c, &loss);
-    path = env_path(c->data_dir, FILE_NAME);
-    status = loss.level == LOSS_NONE ? env->unlink(env->state, path, NULL)
+    status = loss.level == LOSS_NONE ? env_remove_file(env, c->data_dir, FILE_NAME, NULL)
                                      : env_replace_file(env, c->data_dir, FILE_NAME, fill,
                                                         &loss, &(struct error){0});
     if (status == T4_OK || status == T4_E_NOTFOUND)
         c->loss.saved = loss.level;
-    mem_free(path);
 }

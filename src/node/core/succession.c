@@ -146,7 +146,7 @@ succession_finish(struct core *c, struct error *error)
     char name[40], *folder = env_path(c->data_dir, UNFINISHED), *saved;
     t4_status status = T4_OK;
 
-    snprintf(name, sizeof name, "replaced-%" PRIu64, env->wall_ns(env->state) / 1000000);
+    snprintf(name, sizeof name, "replaced-%" PRIu64, env_wall_ms(env));
     saved = env_path(c->data_dir, name);
     if (env->stat(env->state, folder, &(struct env_stat){}, nullptr) == T4_OK &&
         (status = move_files(env, c->data_dir, folder, error)) == T4_OK &&

@@ -139,12 +139,6 @@ write_slice(struct engine_thread *t)
     return 0;
 }
 
-static uint64_t
-earlier(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* The sweep keeps its pace under any load, so that its delay has a bound. */
 static uint64_t
 turn(void *arg)
@@ -154,9 +148,9 @@ turn(void *arg)
 
     limits_wait_for_disk(t->limits, DISK_WAITER_ENGINE, true);
     ns = write_slice(t);
-    ns = earlier(ns, engine_sweep_step(&t->sweep));
+    ns = smaller(ns, engine_sweep_step(&t->sweep));
     limits_wait_for_disk(t->limits, DISK_WAITER_ENGINE, false);
-    return earlier(ns, engine_aside_step(&t->aside));
+    return smaller(ns, engine_aside_step(&t->aside));
 }
 
 void

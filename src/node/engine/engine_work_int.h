@@ -10,8 +10,6 @@
 #ifndef NODE_ENGINE_WORK_INT_H
 #define NODE_ENGINE_WORK_INT_H
 
-#include <stdatomic.h>
-
 #include "base/env/lazy.h"
 #include "node/node.h"
 

@@ -14,7 +14,6 @@
 #include "base/usage/guests.h"
 #include "data/history/history.h"
 #include "data/hydrate/page.h"
-#include "data/txn/page.h"
 #include "format/entry.h"
 #include "node/commit/publication_int.h"
 #include "node/engine/filling_int.h"
@@ -499,9 +498,8 @@ filling_request_ready(struct filling *f, struct node_request *r)
 }
 
 static void
-nobody_waits(struct hydration_wait *w, t4_status status)
+nobody_waits(struct hydration_wait *w, t4_status)
 {
-    (void)status;
     mem_free(w);
 }
 

@@ -90,18 +90,15 @@ exceeds_quota(struct evaluation *e, const struct node_request *r)
 static void
 raise_over_quota(struct evaluation *e, struct node_request *r)
 {
-    char quota[24], used[24];
-
     e->origin = origin_of_task("quota");
 
     /* If that finds no room in the log either, the next request tries again. */
     log_change(e, e->core->identity.member_id, ALARM_NOSPACE, true);
-    snprintf(quota, sizeof quota, "%" PRId64, e->core->options.database.quota_bytes);
-    snprintf(used, sizeof used, "%" PRIu64, limits_used(e->limits));
     LOG_ERROR(
         "the quota is used up: alarm NOSPACE raised, puts and grants are refused; "
         "reads, watches, deletes and compaction go on",
-        "quota_bytes", quota, "used_bytes", used, "hint",
+        "quota_bytes", log_i64(e->core->options.database.quota_bytes).text, "used_bytes",
+        log_u64(limits_used(e->limits)).text, "hint",
         e->core->options.shared_quota != NULL
             ? "delete keys and compact, or raise the quota with t4 database set --quota"
             : "delete keys and compact, or restart with a larger --quota-backend-bytes; "
@@ -181,12 +178,11 @@ alarm_refuses(struct evaluation *e, struct node_request *r)
 static void
 log_request(uint64_t member, int32_t kind, bool up)
 {
-    char id[24], text[16];
+    char text[16];
 
-    snprintf(id, sizeof id, "%" PRIx64, member);
     snprintf(text, sizeof text, "%" PRId32, kind);
     LOG_WARN(up ? "an alarm was raised by request" : "an alarm was disarmed by request",
-             "member", id, "alarm",
+             "member", log_hex(member).text, "alarm",
              kind == ALARM_NOSPACE   ? "NOSPACE"
              : kind == ALARM_CORRUPT ? "CORRUPT"
                                      : text,

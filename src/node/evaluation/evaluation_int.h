@@ -31,7 +31,6 @@
 #include "node/commit/log_buffer_int.h"
 #include "node/commit/role_int.h"
 #include "node/core/limits_int.h"
-#include "node/core/request_int.h"
 #include "node/evaluation/outcomes_int.h"
 #include "node/evaluation/prefix_use_int.h"
 #include "node/evaluation/rehearsal_int.h"

@@ -124,11 +124,8 @@ compare_events(struct evaluation *e, const struct mirror_change *c)
 /* --- everything else ---------------------------------------------------------------- */
 
 static enum etcd_error
-stop_at_key(void *arg, struct t4_slice key, struct t4_slice *skip_to)
+stop_at_key(void *, struct t4_slice, struct t4_slice *)
 {
-    (void)arg;
-    (void)key;
-    (void)skip_to;
     return ETCD_LEASE_EXISTS;
 }
 

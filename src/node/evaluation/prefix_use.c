@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/memory.h"
 #include "node/evaluation/prefix_use_int.h"
@@ -16,17 +17,7 @@
 static size_t
 rows_through(const struct prefix_uses *t, struct t4_slice key)
 {
-    size_t low = 0, high = t->n;
-
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-
-        if (slice_compare(t->row[middle]->prefix, key) <= 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return partition_point(i, t->n, slice_compare(t->row[i]->prefix, key) <= 0);
 }
 
 struct prefix_use *

@@ -21,8 +21,6 @@
 #ifndef NODE_PREFIX_USE_INT_H
 #define NODE_PREFIX_USE_INT_H
 
-#include <stdatomic.h>
-
 #include "data/accounts/quota.h"
 #include "data/mvcc/mvcc.h"
 

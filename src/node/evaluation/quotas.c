@@ -60,7 +60,7 @@ walk_on(struct evaluation *e, struct prefix_use *p, const struct range_request *
             break;
         if (exists)
             p->bytes += ikey.len - 1 + v.value.len;
-        key_assign(&p->next, slice_of(ikey.data + 1, ikey.len - 1));
+        buffer_assign(&p->next, slice_of(ikey.data + 1, ikey.len - 1));
         buffer_append_u8(&p->next, 0); /* the next possible key */
     }
     mvcc_walk_end(&walk);

@@ -13,7 +13,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/env/file.h"
@@ -412,7 +411,6 @@ t4_status
 recover_from_checkpoint(struct evaluation *e, const struct checkpoint_object *c,
                         struct error *error)
 {
-    char revision[24], index[24];
     t4_status status = begin_without_engine(e, OLD_ENGINE_DELETE, error);
 
     if (status == T4_OK)
@@ -424,9 +422,8 @@ recover_from_checkpoint(struct evaluation *e, const struct checkpoint_object *c,
     /* The old engine's state may have had this compaction, so publishing need not announce it. */
     if (e->now.compacted > 0)
         mvcc_compact(e->core->mvcc, e->now.compacted);
-    snprintf(revision, sizeof revision, "%" PRId64, c->revision);
-    snprintf(index, sizeof index, "%" PRIu64, c->index);
-    LOG_INFO("beginning from a checkpoint", "revision", revision, "index", index, NULL);
+    LOG_INFO("beginning from a checkpoint", "revision", log_i64(c->revision).text,
+             "index", log_u64(c->index).text, NULL);
     return T4_OK;
 }
 

@@ -3,6 +3,7 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
+#include "base/array.h"
 #include "base/memory.h"
 #include "base/trace/trace.h"
 #include "base/usage/usage.h"
@@ -208,11 +209,7 @@ take_notes(struct rehearsal *h)
 static void
 stop_noting(struct rehearsal *h)
 {
-    struct rehearsal **link = &role_take(h->all->role)->rehearsals.running;
-
-    while (*link != h)
-        link = &(*link)->next;
-    *link = h->next;
+    list_remove(&role_take(h->all->role)->rehearsals.running, h, next);
     give_role_back(h);
 }
 

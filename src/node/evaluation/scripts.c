@@ -273,8 +273,7 @@ log_result(struct evaluation *e, int64_t revision, const struct chain *body,
            struct buffer *room)
 {
     buffer_append_varint(room, (uint64_t)revision);
-    chain_copy(body, buffer_reserve(room, body->length));
-    room->len += body->length;
+    chain_flatten(body, room);
     e->result = buffer_slice(room);
 }
 

@@ -115,8 +115,7 @@ seek_attachment(struct mvcc_reader *reader, int64_t id, struct buffer *at,
         ++*steps;
     while ((status = mvcc_walk_step(&walk, &ikey, &v, &exists)) == T4_OK && !exists);
     if (status == T4_OK) {
-        buffer_clear(at);
-        buffer_append_slice(at, ikey);
+        buffer_assign(at, ikey);
     }
     mvcc_walk_end(&walk);
     return status;

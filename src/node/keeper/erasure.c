@@ -7,7 +7,6 @@
  */
 #include "node/erasure.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/crc32c.h"
@@ -44,12 +43,6 @@ static const struct text_line lines[] = {
 };
 const struct text_record erasure_text = TEXT_RECORD("t4-forgetting", 1, lines);
 
-static uint64_t
-least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* --- the record --------------------------------------------------------------------- */
 
 /* A store that was set back or filled anew uses a number again, so that alone says little. */
@@ -80,9 +73,8 @@ read_record(struct env *env, const char *dir, struct erasure_record *out)
 }
 
 static void
-record_text(void *record, const struct env_stat *st, struct buffer *out)
+record_text(void *record, const struct env_stat *, struct buffer *out)
 {
-    (void)st;
     text_encode(out, &erasure_text, record);
 }
 
@@ -176,7 +168,7 @@ last_unwanted(struct erasure *x)
 {
     uint64_t applied = publication_now(x->publication).index;
 
-    return least(erasure_given_up(x).index, applied - (applied > 0));
+    return smaller(erasure_given_up(x).index, applied - (applied > 0));
 }
 
 static bool
@@ -260,7 +252,7 @@ erasure_allow(struct erasure *x, uint64_t index)
     x->droppable = index;
     if (log_is_due(x))
         lazy_wake(&x->thread);
-    return least(index, last_unwanted(x));
+    return smaller(index, last_unwanted(x));
 }
 
 static void
@@ -580,7 +572,7 @@ clean(struct erasure *x, struct error *error)
         return error_set(error, x->has_served ? T4_E_UNAVAILABLE : T4_E_BUSY,
                          "this server has not caught up");
     if (x->core->options.engine_ops != NULL)
-        of_log = clean_log(x, least(r->index, applied - (applied > 0)), &log_error);
+        of_log = clean_log(x, smaller(r->index, applied - (applied > 0)), &log_error);
     status = clean_engine(x, error); /* it need not wait for the log */
     if (of_log != T4_OK &&
         (status == T4_OK || (is_problem(of_log) && status != T4_E_BUSY))) {
@@ -771,7 +763,7 @@ turn(void *erasure)
     goes_on = x->record.phase == ERASURE_REPORTED || carry_out(x);
     goes_on &= follow_retention(x);
     x->is_stuck = !goes_on;
-    x->pause_ns = goes_on ? x->pause_ns : least(2 * x->pause_ns + SECOND, PAUSE_MAX_NS);
+    x->pause_ns = goes_on ? x->pause_ns : smaller(2 * x->pause_ns + SECOND, PAUSE_MAX_NS);
     x->retry_ns = goes_on ? 0 : core_now(x->core) + x->pause_ns;
     return x->record.phase == ERASURE_REPORTED ? UNTIL_WOKEN
            : goes_on                           ? LOOK_NS
@@ -838,8 +830,7 @@ void
 erasure_free(struct erasure *x)
 {
     lazy_destroy(&x->thread);
-    if (x->store != NULL)
-        object_close(x->store);
+    object_close(x->store);
     mutex_destroy(&x->lock);
 }
 
@@ -886,12 +877,9 @@ node_is_erasing(struct node *n)
 }
 
 static t4_status
-take_first(void *head, uint64_t index, struct t4_slice entry, struct error *error)
+take_first(void *head, uint64_t, struct t4_slice entry, struct error *)
 {
-    struct byte_reader r = reader_of(entry);
-
-    (void)index, (void)error;
-    return entry_decode_head(&r, head) ? T4_E_CANCELLED : T4_OK;
+    return entry_head(entry, head) ? T4_E_CANCELLED : T4_OK;
 }
 
 uint64_t

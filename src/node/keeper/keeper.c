@@ -4,8 +4,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/log.h"
 #include "base/memory.h"
@@ -28,9 +26,8 @@
 
 /* Times out requests that wait for proof of leadership or for part of the checkpoint. */
 static uint64_t
-end_waits(struct keeper *k, uint64_t now)
+end_waits(struct keeper *k, uint64_t)
 {
-    (void)now;
     if (k->core->leadership != NULL)
         leadership_tick(k->core->leadership);
     if (k->filling->hydration != NULL)
@@ -43,12 +40,11 @@ end_waits(struct keeper *k, uint64_t now)
  * for proof of leadership, which stops the lease clock. Writes alone would not ask.
  */
 static uint64_t
-notice_outage(struct keeper *k, uint64_t now)
+notice_outage(struct keeper *k, uint64_t)
 {
     struct leadership_view store;
     bool works;
 
-    (void)now;
     if (k->core->leadership == NULL || k->core->member != NULL)
         return REST_NS;
     leadership_look(k->core->leadership, &store);
@@ -69,11 +65,10 @@ forecast_disk(struct keeper *k, uint64_t now)
 
 /* So that the log tells of a hung or slow disk, even if nobody asks for our health. */
 static uint64_t
-watch_disk(struct keeper *k, uint64_t now)
+watch_disk(struct keeper *k, uint64_t)
 {
     struct disk_view disk;
 
-    (void)now;
     limits_look_at_disk(k->limits, &disk);
     return disk.pending_ns > 0 ? SECOND : REST_NS;
 }
@@ -91,20 +86,18 @@ follow_loss(struct keeper *k, uint64_t now)
 }
 
 static uint64_t
-follow_manifest(struct keeper *k, uint64_t now)
+follow_manifest(struct keeper *k, uint64_t)
 {
-    (void)now;
     erasure_read_manifest(k->core->erasure);
     return REST_NS;
 }
 
 /* So that an idle server has followed a step by the time of its next write. */
 static uint64_t
-watch_clock(struct keeper *k, uint64_t now)
+watch_clock(struct keeper *k, uint64_t)
 {
     struct clock_view view;
 
-    (void)now;
     core_look_at_clock(k->core, &view);
     return REST_NS;
 }
@@ -124,9 +117,8 @@ notice_writers(struct keeper *k, uint64_t now)
 
 /* Slows hydration while clients are writing, to leave the disk to them. */
 static uint64_t
-pace_filling(struct keeper *k, uint64_t now)
+pace_filling(struct keeper *k, uint64_t)
 {
-    (void)now;
     if (filling_is_complete(k->filling))
         return REST_NS;
     mvcc_install_gently(k->core->mvcc, k->has_writers);
@@ -148,11 +140,10 @@ trim_memory(struct keeper *k, uint64_t now)
 
 /* A slow writer would otherwise fill its memtable for days, and keep all of that log. */
 static uint64_t
-flush_checkpointed(struct keeper *k, uint64_t now)
+flush_checkpointed(struct keeper *k, uint64_t)
 {
     uint64_t covered = atomic_load(&k->publication->covered);
 
-    (void)now;
     if (covered > k->flushed_for && covered > mvcc_flushed_index(k->core->mvcc))
         reclaim_memtable(k);
     k->flushed_for = covered;
@@ -179,7 +170,6 @@ compact(struct keeper *k, uint64_t now)
     const struct database_settings *set = &k->core->options.database;
     int64_t done, revision, to;
     uint64_t due_ns;
-    char text[24];
 
     if (set->compaction_retention == 0)
         return REST_NS;
@@ -196,8 +186,7 @@ compact(struct keeper *k, uint64_t now)
     mutex_unlock(&k->lock);
     if (to == 0)
         return due_ns > now + LOOK_NS ? due_ns - now : LOOK_NS;
-    snprintf(text, sizeof text, "%" PRId64, to);
-    LOG_INFO("compacting automatically", "revision", text, "mode",
+    LOG_INFO("compacting automatically", "revision", log_i64(to).text, "mode",
              set->compaction_mode == COMPACTION_REVISION ? "revision" : "periodic", NULL);
     k->compact.request.compact.revision = to;
     k->compact.request.compact.physical = false;
@@ -240,12 +229,11 @@ raise_format(struct keeper *k, uint64_t)
 /* --- chores of the leader ------------------------------------------------------------------- */
 
 static uint64_t
-prepare_segment(struct keeper *k, uint64_t now)
+prepare_segment(struct keeper *k, uint64_t)
 {
     struct error error;
     t4_status status = T4_OK;
 
-    (void)now;
     /* Without the folder this would fail, and our exit would lose the last copy of the data. */
     if (!limits_find_log(k->limits))
         return SECOND;
@@ -268,7 +256,7 @@ prepare_segment(struct keeper *k, uint64_t now)
  * a copy of the engine would be cheaper for it.  Neither keeps what the store has given up.
  */
 static uint64_t
-drop_segments(struct keeper *k, uint64_t now)
+drop_segments(struct keeper *k, uint64_t)
 {
     uint64_t covered = atomic_load(&k->publication->covered),
              flushed = mvcc_flushed_index(k->core->mvcc);
@@ -278,7 +266,6 @@ drop_segments(struct keeper *k, uint64_t now)
     t4_status status;
     struct error error;
 
-    (void)now;
     if (covered == 0 || erasure_log_hold(k->core, is_low) != NULL)
         return REST_NS;
     core_save_eras(k->core, flushed);
@@ -313,12 +300,12 @@ look_at_space(struct keeper *k, uint64_t now)
 }
 
 static void
-expire_done(struct node_request *r)
+note_outcome(struct node_request *r)
 {
-    struct keeper *k = container_of(r, struct keeper, expire.request);
+    struct own_request *o = container_of(r, struct own_request, request);
 
-    atomic_store(&k->expire_failed, r->error != ETCD_OK);
-    own_request_over(&k->expire);
+    atomic_store(&o->has_failed, r->error != ETCD_OK);
+    own_request_over(o);
 }
 
 /* The time up to which no keepalive is still on its way from a follower. */
@@ -348,16 +335,10 @@ expire_leases(struct keeper *k, uint64_t now)
     now = followers_heard(k, expiry, now);
     if (expiry <= now && !own_request_is_under_way(&k->expire)) {
         k->expire.request.expire.due_ns = now;
-        intake_submit_own(k->intake, &k->expire, NODE_INTERNAL_EXPIRE, expire_done);
+        intake_submit_own(k->intake, &k->expire, NODE_INTERNAL_EXPIRE, note_outcome);
     }
     /* More may be due: come back when these are decided. */
-    return atomic_load(&k->expire_failed) ? LOOK_NS : 2 * MILLISECOND;
-}
-
-static void
-remainders_done(struct node_request *r)
-{
-    own_request_over(&container_of(r, struct keeper, remainders.request)->remainders);
+    return atomic_load(&k->expire.has_failed) ? LOOK_NS : 2 * MILLISECOND;
 }
 
 /* Logs remaining TTLs, so that a restart does not reset a long lease to its full time. */
@@ -369,18 +350,8 @@ log_remainders(struct keeper *k, uint64_t now)
     if (now - k->last_remainders_ns < REMAINDERS_NS)
         return k->last_remainders_ns + REMAINDERS_NS - now;
     k->last_remainders_ns = now;
-    intake_submit_own(k->intake, &k->remainders, NODE_INTERNAL_REMAINDERS,
-                      remainders_done);
+    intake_submit_own(k->intake, &k->remainders, NODE_INTERNAL_REMAINDERS, note_outcome);
     return REST_NS;
-}
-
-static void
-count_done(struct node_request *r)
-{
-    struct keeper *k = container_of(r, struct keeper, count.request);
-
-    atomic_store(&k->count_failed, r->error != ETCD_OK);
-    own_request_over(&k->count);
 }
 
 /* Each request counts for a millisecond, and the pause leaves the role to clients. */
@@ -389,20 +360,11 @@ count_prefixes(struct keeper *k, uint64_t now)
 {
     if (!atomic_load(k->must_count))
         return REST_NS;
-    if (atomic_load(&k->count_failed) && now - k->last_count_ns < LOOK_NS)
+    if (atomic_load(&k->count.has_failed) && now - k->last_count_ns < LOOK_NS)
         return LOOK_NS;
     k->last_count_ns = now;
-    intake_submit_own(k->intake, &k->count, NODE_INTERNAL_COUNT, count_done);
+    intake_submit_own(k->intake, &k->count, NODE_INTERNAL_COUNT, note_outcome);
     return 2 * MILLISECOND;
-}
-
-static void
-receipts_done(struct node_request *r)
-{
-    struct keeper *k = container_of(r, struct keeper, receipts.request);
-
-    atomic_store(&k->receipts_failed, r->error != ETCD_OK);
-    own_request_over(&k->receipts);
 }
 
 /* How often to look for what has outlived this retention. */
@@ -426,18 +388,12 @@ expire_receipts(struct keeper *k, uint64_t now)
         return REST_NS;
     if (own_request_is_under_way(&k->receipts))
         return LOOK_NS;
-    if ((left == RECEIPTS_YOUNG || atomic_load(&k->receipts_failed)) &&
+    if ((left == RECEIPTS_YOUNG || atomic_load(&k->receipts.has_failed)) &&
         now - k->last_receipts_ns < pause_ns)
         return k->last_receipts_ns + pause_ns - now;
     k->last_receipts_ns = now;
-    intake_submit_own(k->intake, &k->receipts, NODE_INTERNAL_RECEIPTS, receipts_done);
+    intake_submit_own(k->intake, &k->receipts, NODE_INTERNAL_RECEIPTS, note_outcome);
     return LOOK_NS;
-}
-
-static void
-modules_done(struct node_request *r)
-{
-    own_request_over(&container_of(r, struct keeper, modules.request)->modules);
 }
 
 static uint64_t
@@ -455,7 +411,7 @@ expire_versions(struct keeper *k, uint64_t now)
         k->given_up.index = index;
         k->modules.request.forget = &k->given_up;
         k->modules_after_ns = now + pause_for(k->core->options.checkpoint.retention_ns);
-        intake_submit_own(k->intake, &k->modules, NODE_INTERNAL_MODULES, modules_done);
+        intake_submit_own(k->intake, &k->modules, NODE_INTERNAL_MODULES, note_outcome);
     }
     return k->modules_after_ns - now;
 }

@@ -43,7 +43,7 @@ static void
 show(struct parent_watch *w, uint64_t number, const struct parent_report *r)
 {
     struct env *env = w->core->options.env;
-    bool is_soon = parent_warning_ms(r) <= env->wall_ns(env->state) / MILLISECOND;
+    bool is_soon = parent_warning_ms(r) <= env_wall_ms(env);
     enum parent_fate before = r->fate;
     char time[WHEN_BYTES];
     bool warns = false;

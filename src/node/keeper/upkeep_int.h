@@ -59,9 +59,6 @@ struct keeper {
     struct own_request upload, modules;
     struct node_forget given_up;  /* `modules` has only its index */
     uint64_t reader;              /* the number of the request that `upload` is for */
-    _Atomic bool expire_failed;   /* the last try found no space */
-    _Atomic bool count_failed;    /* the same, or a prefix is still in the checkpoint */
-    _Atomic bool receipts_failed; /* the last try was refused */
     _Atomic int64_t compacted_to; /* an automatic compaction that is done */
     uint64_t ticked_ns;           /* [timer] when keeper_tick() last acted */
     struct compactor compactor;   /* [lock] */

@@ -10,7 +10,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/commit_rule.h"
 #include "base/log.h"
@@ -343,9 +342,8 @@ on_tend_branches(void *arg, bool daily)
 
 /* Only log this: leadership detects the new leader on its own. */
 static void
-on_manifest_taken(void *arg, const struct error *why)
+on_manifest_taken(void *, const struct error *why)
 {
-    (void)arg;
     LOG_WARN("this server has stopped making checkpoints", "reason", why->message, NULL);
 }
 
@@ -533,13 +531,11 @@ lead_announce(struct lead *l)
                        : o->commit_rule == RULE_LOCAL ? "local (asynchronous upload)"
                        : o->clustered                 ? "members or object"
                                                       : "object";
-    char term[24], revision[24];
 
-    snprintf(term, sizeof term, "%" PRIu64, atomic_load(&l->core->term));
-    snprintf(revision, sizeof revision, "%" PRId64,
-             publication_now(l->publication).revision);
-    LOG_INFO("leading", "store", object_url(o->store), "term", term, "revision", revision,
-             "commit_rule", rule, "acknowledged_when", commit_rule_meaning(rule), NULL);
+    LOG_INFO("leading", "store", object_url(o->store), "term",
+             log_u64(atomic_load(&l->core->term)).text, "revision",
+             log_i64(publication_now(l->publication).revision).text, "commit_rule", rule,
+             "acknowledged_when", commit_rule_meaning(rule), NULL);
     if (o->leading != NULL)
         o->leading(o->deposed_arg);
 }

@@ -10,7 +10,6 @@
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/shortage.h"
 #include "base/units.h"
 #include "node/keeper/erasure_int.h"
 #include "node/member/member_int.h"
@@ -186,13 +185,12 @@ look(struct member *m, struct node_cluster_view *out)
                                       .term = c->promise,
                                       .is_ready = m->is_ready,
                                       .may_serve = m->may_serve,
-                                      .has_left = m->has_left,
                                       .is_slow = cluster_is_slow(c, SELF),
                                       .never_syncs = c->o.mode == CLUSTER_WAIT_NONE,
                                       .is_replica = c->o.replica};
     for (uint32_t i = 0; i < c->o.nodes && out->n_members < NODE_SERVERS_MAX; i++)
         if (c->role != CLUSTER_FOLLOWER && c->set.inc[i] != 0)
-            out->member[out->n_members++] = m->peer[i].id;
+            out->n_members++;
     for (uint32_t i = 0; i < c->o.nodes; i++)
         out->n_joining += is_joining(m, i);
     out->by_majority = cluster_has_votes(c) && c->voters.is_open;
@@ -372,7 +370,7 @@ static void
 log_changes(struct member *m, struct logged *said, bool is_comparing, uint64_t now)
 {
     struct node_cluster_view v;
-    char id[24], number[24];
+    char number[24];
     uint64_t comparison;
 
     look(m, &v);
@@ -393,9 +391,8 @@ log_changes(struct member *m, struct logged *said, bool is_comparing, uint64_t n
     said->term = v.term;
     said->n_members = v.n_members;
     if (v.leader != m->core->identity.member_id) {
-        snprintf(id, sizeof id, "%" PRIx64, v.leader);
         snprintf(number, sizeof number, "%" PRIu64, v.term);
-        LOG_INFO("following", "leader", id, "term", number, NULL);
+        LOG_INFO("following", "leader", log_hex(v.leader).text, "term", number, NULL);
     } else if (v.n_members > 0) {
         snprintf(number, sizeof number, "%u", v.n_members);
         LOG_INFO(v.by_majority ? "writes commit on a majority of the members"

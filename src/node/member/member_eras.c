@@ -67,11 +67,10 @@ static t4_status
 note_term_start(void *start, uint64_t index, struct t4_slice entry, struct error *error)
 {
     struct term_start *s = start;
-    struct byte_reader r = reader_of(entry);
     struct entry e;
 
     /* A cut may still wait for the log's thread. */
-    s->is_found = entry_decode_head(&r, &e) && e.term == s->term;
+    s->is_found = entry_head(entry, &e) && e.term == s->term;
     return s->is_found ? eras_note_entry(s->eras, index, entry, error) : T4_OK;
 }
 

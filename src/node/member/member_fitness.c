@@ -7,8 +7,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <inttypes.h>
-#include <stdio.h>
 
 #include "base/log.h"
 #include "base/shortage.h"
@@ -175,17 +173,14 @@ member_log_drops(struct member *m)
 {
     const struct cluster *c = &m->machine;
     bool has_members = c->role == CLUSTER_LEADER && !c->by_votes;
-    char id[24];
 
     ASSERT(mutex_is_held(&m->lock));
     for (uint32_t i = SELF + 1; i < c->o.nodes; i++) {
         bool is_dropped = has_members && c->set.inc[i] != 0 && c->wanted.inc[i] == 0;
 
-        if (is_dropped && !m->peer[i].is_dropped) {
-            snprintf(id, sizeof id, "%" PRIx64, m->peer[i].id);
-            LOG_INFO("dropping a member from the sync set", "member", id, "reason",
-                     explain_drop(m, i), NULL);
-        }
+        if (is_dropped && !m->peer[i].is_dropped)
+            LOG_INFO("dropping a member from the sync set", "member",
+                     log_hex(m->peer[i].id).text, "reason", explain_drop(m, i), NULL);
         m->peer[i].is_dropped = is_dropped;
     }
 }

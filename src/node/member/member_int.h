@@ -265,7 +265,6 @@ bool member_log_has_work(const struct member *m);
 bool member_round_is_due(const struct member *m, uint64_t now_ns);
 /* The lock that this leader by votes would write. */
 void member_describe_lock(const struct member *m, struct lock_object *out);
-void wait_list_move(struct wait_list *to, struct wait_list *from);
 
 /*
  * The sync thread brackets its writes with these, without the lock. The first sends the

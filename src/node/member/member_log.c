@@ -230,13 +230,12 @@ append(struct member *m, struct log_task *t, struct error *error)
 }
 
 static t4_status
-note_write(void *has_writes, uint64_t index, struct t4_slice bytes, struct error *error)
+note_write(void *has_writes, uint64_t, struct t4_slice bytes, struct error *)
 {
     struct byte_reader r = reader_of(bytes);
     struct voters_record list;
     struct entry e;
 
-    (void)index, (void)error;
     *(bool *)has_writes |= !entry_decode_head(&r, &e) || !voters_of_entry(r, &list);
     return T4_OK;
 }
@@ -367,7 +366,7 @@ log_own_entry(struct member *m, struct evaluation *e, const char *task)
 {
     struct voters_record list;
     bool has_list, jumps;
-    char kept[24], next[24];
+    char kept[24];
 
     mutex_lock(&m->lock);
     has_list = m->must_list;
@@ -380,13 +379,12 @@ log_own_entry(struct member *m, struct evaluation *e, const char *task)
     if ((has_list ? apply_voters(e, &list, jumps)
                   : apply_effects(e, &(struct effects){.urgent = true})) != ETCD_OK)
         return false;
-    snprintf(next, sizeof next, "%" PRId64, e->now.revision);
     if (jumps)
         LOG_WARN(
             "going on without a quorum of voters that kept running: nothing is lost "
             "unless a disk was damaged or set back; revisions continue above all that "
             "may have been issued",
-            "newest_kept", kept, "revision", next, NULL);
+            "newest_kept", kept, "revision", log_i64(e->now.revision).text, NULL);
     return true;
 }
 
@@ -466,11 +464,9 @@ static t4_status
 step_down(struct member *m, struct error *error)
 {
     struct evaluation *e = role_take(m->role);
-    char term[24];
     t4_status status;
 
-    snprintf(term, sizeof term, "%" PRIu64, m->led_term);
-    LOG_INFO("no longer leading", "term", term, NULL);
+    LOG_INFO("no longer leading", "term", log_u64(m->led_term).text, NULL);
     set_accepting(m, e, false);
     leadership_abandon(m->core->leadership, false);
     lead_stop(m->lead);
@@ -497,10 +493,9 @@ step_down(struct member *m, struct error *error)
 static t4_status
 note_term(void *log, uint64_t index, struct t4_slice bytes, struct error *error)
 {
-    struct byte_reader r = reader_of(bytes);
     struct entry e;
 
-    if (!entry_decode_head(&r, &e))
+    if (!entry_head(bytes, &e))
         return error_set(error, T4_E_CORRUPT, "log entry %" PRIu64 " cannot be decoded",
                          index);
     log_grow(log, index, e.term);

@@ -49,15 +49,13 @@ has_room(const struct member *m, const struct member_peer *p)
 }
 
 static t4_status
-note_old_term(void *peer, uint64_t index, struct t4_slice bytes, struct error *error)
+note_old_term(void *peer, uint64_t index, struct t4_slice bytes, struct error *)
 {
-    struct byte_reader r = reader_of(bytes);
     struct member_peer *p = peer;
     struct entry e;
 
-    (void)error;
     p->old_index = index;
-    p->old_term = entry_decode_head(&r, &e) ? e.term : 0;
+    p->old_term = entry_head(bytes, &e) ? e.term : 0;
     return T4_OK;
 }
 
@@ -158,13 +156,10 @@ add_pulled_entries(struct member *m, const struct cluster_msg *msg)
 
     while (status == T4_OK && index < msg->last && m->message.len < PEER_MESSAGE_FULL) {
         struct t4_slice bytes = {0};
-        struct byte_reader r;
         struct entry e;
 
         status = wal_reader_next(reader, msg->last, &index, &bytes, &error);
-        r = reader_of(bytes);
-        if (status != T4_OK || !entry_decode_head(&r, &e) ||
-            (term != 0 && e.term != term))
+        if (status != T4_OK || !entry_head(bytes, &e) || (term != 0 && e.term != term))
             break;
         term = e.term;
         segment_entry_append(&m->message, bytes);
@@ -391,7 +386,7 @@ queue_swap(struct member *m, const struct cluster_action *a)
 
 /* --- reads -------------------------------------------------------------------------- */
 
-void
+static void
 wait_list_move(struct wait_list *to, struct wait_list *from)
 {
     if (from->head == NULL)

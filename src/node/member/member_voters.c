@@ -117,13 +117,12 @@ member_cut_voters(struct member *m, uint64_t last)
 }
 
 static t4_status
-collect_list(void *lists, uint64_t index, struct t4_slice bytes, struct error *error)
+collect_list(void *lists, uint64_t, struct t4_slice bytes, struct error *)
 {
     struct byte_reader r = reader_of(bytes);
     struct voters_record list;
     struct entry e;
 
-    (void)index, (void)error;
     if (entry_decode_head(&r, &e) && voters_of_entry(r, &list))
         buffer_append(lists, &list, sizeof list);
     return T4_OK;

@@ -94,11 +94,10 @@ end_all(struct leadership_wait *w, bool proven)
 }
 
 static bool
-is_satisfied(const struct member *m, const struct leadership_wait *w, const void *arg)
+is_satisfied(const struct member *, const struct leadership_wait *w, const void *arg)
 {
     const struct published *now = arg;
 
-    (void)m;
     return w->index <= now->index && w->revision <= now->revision;
 }
 

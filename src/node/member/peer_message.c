@@ -146,10 +146,9 @@ read_terms(struct t4_slice entries, struct cluster_msg *m)
 
     m->last = m->prev;
     while (segment_entry_next(&all, &bytes)) {
-        struct byte_reader r = reader_of(bytes);
         struct entry e;
 
-        if (!entry_decode_head(&r, &e) || e.index != ++m->last || e.term == 0)
+        if (!entry_head(bytes, &e) || e.index != ++m->last || e.term == 0)
             return false;
         if (m->nruns > 0 && m->run[m->nruns - 1].term == e.term)
             continue;

@@ -176,8 +176,7 @@ backends_open_store(struct backends *b, const struct backends_options *o,
 void
 backends_close(struct backends *b)
 {
-    if (b->store != NULL)
-        object_close(b->store);
+    object_close(b->store);
     if (b->engine_plugin != NULL)
         plugin_unload(b->engine_plugin);
     formats_free(b->formats);

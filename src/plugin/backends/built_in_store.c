@@ -10,7 +10,6 @@
 #include "plugin/backends/built_in_store.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -25,16 +24,9 @@ append_path(struct buffer *url, const char *path)
     static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
                                 "0123456789-._~/";
 
-    for (; *path != '\0'; path++) {
-        char escaped[4];
-
-        if (strchr(plain, *path) != NULL) {
-            buffer_append_u8(url, (uint8_t)*path);
-        } else {
-            snprintf(escaped, sizeof escaped, "%%%02X", (unsigned char)*path);
-            buffer_append(url, escaped, 3);
-        }
-    }
+    for (; *path != '\0'; path++)
+        buffer_printf(url, strchr(plain, *path) != NULL ? "%c" : "%%%02X",
+                      (uint8_t)*path);
 }
 
 t4_status

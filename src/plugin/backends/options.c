@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/memory.h"
+#include "base/parse.h"
 #include "plugin/backends/backends.h"
 #include "plugin/object/seal.h"
 
@@ -82,18 +83,6 @@ append(struct plugin_setting **settings, size_t *n, const char *name, const char
     (*settings)[(*n)++] = (struct plugin_setting){name, value};
 }
 
-static bool
-list_contains(const char *list, const char *name, size_t n)
-{
-    while (strcspn(list, ",") != n || memcmp(list, name, n) != 0) {
-        list = strchr(list, ',');
-        if (list == NULL)
-            return false;
-        list++;
-    }
-    return true;
-}
-
 bool
 backends_options_add(struct backends_options *o, const char *name, const char *value)
 {
@@ -107,10 +96,10 @@ backends_options_add(struct backends_options *o, const char *name, const char *v
                   (o->other_store != NULL && object_url_names(o->other_store, name, n)));
     bool is_engine = n > 0 && strcmp(engine, "memory") != 0 && strlen(engine) == n &&
                      memcmp(engine, name, n) == 0;
-    bool is_auth = n > 0 && list_contains(o->auth_plugin, name, n);
+    bool is_auth = n > 0 && value_list_has(o->auth_plugin, slice_of(name, n));
     const char *formats = o->place.value_formats;
-    bool is_format =
-        n > 0 && list_contains(formats != NULL ? formats : FORMATS_DEFAULT, name, n);
+    bool is_format = n > 0 && value_list_has(formats != NULL ? formats : FORMATS_DEFAULT,
+                                             slice_of(name, n));
 
     if (is_store)
         append(&o->store_settings, &o->n_store_settings, name, value);
@@ -149,7 +138,8 @@ add_services(struct backends_options *o, const struct settings *s)
     for (size_t i = 0; i < sizeof given / sizeof given[0]; i++)
         if (given[i].value != NULL &&
             !backends_options_add(o, given[i].name, given[i].value) &&
-            list_contains("s3,gcs", given[i].name, strcspn(given[i].name, ".")))
+            value_list_has("s3,gcs",
+                           slice_of(given[i].name, strcspn(given[i].name, "."))))
             append(&o->store_settings, &o->n_store_settings, given[i].name,
                    given[i].value);
 }

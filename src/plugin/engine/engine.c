@@ -56,26 +56,20 @@ known(t4_status status)
 /* --- adopting a table --------------------------------------------------------------- */
 
 static t4_status
-nothing_to_sync(struct t4_engine *handle, struct t4_call *call)
+nothing_to_sync(struct t4_engine *, struct t4_call *)
 {
-    (void)handle;
-    (void)call;
     return T4_OK;
 }
 
 static t4_status
-no_stats(struct t4_engine *handle, struct t4_engine_stats *out)
+no_stats(struct t4_engine *, struct t4_engine_stats *)
 {
-    (void)handle;
-    (void)out;
     return T4_E_UNSUPPORTED;
 }
 
 static t4_status
-nothing_to_defragment(struct t4_engine *handle, struct t4_call *call, int32_t *more)
+nothing_to_defragment(struct t4_engine *, struct t4_call *, int32_t *more)
 {
-    (void)handle;
-    (void)call;
     *more = 0;
     return T4_OK;
 }

@@ -11,8 +11,6 @@
 #ifndef ENGINE_ENGINE_H
 #define ENGINE_ENGINE_H
 
-#include <stdbool.h>
-
 #include "base/error.h"
 #include "include/t4_plugin.h"
 

@@ -306,14 +306,10 @@ find(const struct node *n, struct t4_slice key)
 /* --- the table: engine -------------------------------------------------------------- */
 
 static t4_status
-memory_open(void *plugin, struct t4_call *call, struct t4_slice dir,
-            struct t4_engine **out)
+memory_open(void *, struct t4_call *, struct t4_slice, struct t4_engine **out)
 {
     struct t4_engine *e = mem_zalloc(sizeof *e);
 
-    (void)plugin;
-    (void)call;
-    (void)dir;
     mutex_init(&e->lock);
     *out = e;
     return T4_OK;
@@ -364,10 +360,8 @@ memory_write(struct t4_engine *e, struct t4_call *call, const struct t4_op *ops,
 }
 
 static t4_status
-memory_sync(struct t4_engine *e, struct t4_call *call)
+memory_sync(struct t4_engine *, struct t4_call *)
 {
-    (void)e;
-    (void)call;
     return T4_OK;
 }
 

@@ -404,14 +404,12 @@ selection_narrow(struct selection *s, struct t4_slice key, struct t4_slice range
     if (key.len == 0)
         return true;
     if (slice_compare(key, buffer_slice(&s->first)) > 0) {
-        buffer_clear(&s->first);
-        buffer_append_slice(&s->first, key);
+        buffer_assign(&s->first, key);
     }
     append_end(&end, key, range_end);
     if (end.len > 0 && (s->end.len == 0 ||
                         slice_compare(buffer_slice(&end), buffer_slice(&s->end)) < 0)) {
-        buffer_clear(&s->end);
-        buffer_append_slice(&s->end, buffer_slice(&end));
+        buffer_assign(&s->end, buffer_slice(&end));
     }
     buffer_free(&end);
     return !is_beyond(s, buffer_slice(&s->first));

@@ -46,7 +46,7 @@ object_time_ms(const struct object_store *s)
 uint64_t
 object_checked_time_ms(const struct object_store *s)
 {
-    uint64_t wall = s->env->wall_ns(s->env->state) / MILLISECOND;
+    uint64_t wall = env_wall_ms(s->env);
     uint64_t store = (uint64_t)object_time_ms(s);
 
     return store != 0 && wall > store + CLOCK_TOLERANCE_MS ? store : wall;

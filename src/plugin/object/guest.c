@@ -547,7 +547,6 @@ object_spending(const struct object_store *s, struct object_spending *out)
     *out = (struct object_spending){.writes = n[T4_REQUEST_PUT] + n[T4_REQUEST_LIST],
                                     .reads = n[T4_REQUEST_GET] + n[T4_REQUEST_HEAD],
                                     .deletes = n[T4_REQUEST_DELETE]};
-    out->requests_a_minute = (double)(out->writes + out->reads + out->deletes) / minutes;
     out->dollars_a_month =
         ((double)out->writes * DOLLARS_A_WRITE + (double)out->reads * DOLLARS_A_READ) /
         minutes * MINUTES_A_MONTH;

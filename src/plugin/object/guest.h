@@ -47,7 +47,6 @@ void object_work_in_background(bool is_background);
 /* The requests of a store and its views, since it was opened. */
 struct object_spending {
     uint64_t writes, reads, deletes; /* a list is priced as a write */
-    double requests_a_minute;
     double dollars_a_month; /* at that rate and S3's list prices, without storage */
 };
 void object_spending(const struct object_store *s, struct object_spending *out);

@@ -19,7 +19,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdbool.h>
 #include <string.h>
 
 #include "base/encode.h"
@@ -787,9 +786,8 @@ object_list(struct object_store *s, struct t4_slice prefix, struct t4_slice afte
 }
 
 t4_status
-object_note_any(void *found, struct t4_slice key, const struct t4_object_info *info)
+object_note_any(void *found, struct t4_slice, const struct t4_object_info *)
 {
-    (void)key, (void)info;
     *(bool *)found = true;
     return OBJECT_ENOUGH;
 }
@@ -822,8 +820,7 @@ object_cursor_next(struct object_cursor *c, const struct object_policy *policy,
     if (c->has_ended)
         return status;
     r = reader_of(slice_of(c->page.data + c->at, c->page.len - c->at));
-    buffer_clear(&c->key);
-    buffer_append_slice(&c->key, reader_counted(&r));
+    buffer_assign(&c->key, reader_counted(&r));
     c->bytes = reader_u64(&r);
     c->tag = reader_counted(&r);
     c->at = c->page.len - reader_left(&r);

@@ -5,8 +5,6 @@
  */
 #include "plugin/object/place.h"
 
-#include <stdio.h>
-
 #include "base/encode.h"
 #include "base/units.h"
 #include "plugin/object/fate.h"

@@ -25,7 +25,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/memory.h"
 #include "base/slice.h"
 #include "base/units.h"
 #include "plugin/object/object_int.h"

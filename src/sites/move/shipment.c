@@ -12,7 +12,6 @@
 #include "format/branch_limits.h"
 #include "format/branches.h"
 #include "log/objectlog/ages.h"
-#include "log/objectlog/hosted.h"
 
 #define PASSES_MAX 8u
 #define FEW_CHANGES 8u

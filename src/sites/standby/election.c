@@ -37,7 +37,7 @@ read_report(struct env *env, struct object_store *store,
     }
     age_ms = info->date_ms > 0 && info->modified_ms > 0
                  ? info->date_ms - info->modified_ms
-                 : (int64_t)(env->wall_ns(env->state) / MILLISECOND - out->time_ms);
+                 : (int64_t)(env_wall_ms(env) - out->time_ms);
     out->lag_ms += age_ms > 0 ? (uint64_t)age_ms : 0;
     return T4_OK;
 }
@@ -80,7 +80,7 @@ write_report(struct standby *s, struct object_store *store, uint64_t holder,
     r.counter = s->counter + 1;
     r.holder = holder;
     r.home = s->home;
-    r.time_ms = env->wall_ns(env->state) / MILLISECOND;
+    r.time_ms = env_wall_ms(env);
     snprintf(r.name, sizeof r.name, "%s", s->options.set->clients.node_id);
     standby_report_encode(&text, &r);
     put.body = buffer_slice(&text);

@@ -9,7 +9,6 @@
 #include "base/env/lazy.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/units.h"
 #include "data/copier/follower.h"
 #include "sites/standby/standby.h"
 

@@ -3,12 +3,10 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdio.h>
 
 #include "base/assert.h"
 #include "base/hints.h"
 #include "base/log.h"
-#include "format/entry.h"
 #include "format/jump.h"
 #include "log/leadership/recovery.h"
 #include "log/objectlog/damage.h"
@@ -95,9 +93,8 @@ jump(struct visit *v, struct objectlog *c, struct error *error)
     struct lock_object next = *objectlog_lock(c);
     struct env *env = v->pass->sites->env;
     const struct era_start start = {
-        ERA_PROMOTION,
-        .jump = {JUMP_PROMOTION, .above = next.released_revision,
-                 .now_ms = env->wall_ns(env->state) / MILLISECOND, .size = site->jump}};
+        ERA_PROMOTION, .jump = {JUMP_PROMOTION, .above = next.released_revision,
+                                .now_ms = env_wall_ms(env), .size = site->jump}};
     struct recovery end = {0};
     t4_status status = recovery_find_end(c, &end, error);
 

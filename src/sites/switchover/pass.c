@@ -3,7 +3,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdio.h>
 
 #include "base/env/pause.h"
 #include "base/hints.h"

@@ -6,7 +6,6 @@
 #ifndef SWITCHOVER_PASS_H
 #define SWITCHOVER_PASS_H
 
-#include "base/units.h"
 #include "sites/switchover/switchover.h"
 
 /* A store, and the version of its `site` that allows the work. */
@@ -82,8 +81,6 @@ struct slot_range {
 
 /* Reads the manifest, and lists the slots. */
 t4_status find_chain_end(struct objectlog *c, struct slot_range *e, struct error *error);
-t4_status fetch_slot(struct objectlog *c, uint64_t slot, struct buffer *out,
-                     struct error *error);
 
 /* What a pass learns about the primary. */
 struct outlook {

@@ -36,7 +36,7 @@ find_chain_end(struct objectlog *c, struct slot_range *e, struct error *error)
     return status;
 }
 
-t4_status
+static t4_status
 fetch_slot(struct objectlog *c, uint64_t slot, struct buffer *out, struct error *error)
 {
     char key[SLOT_KEY_BYTES];
@@ -293,11 +293,10 @@ find_copied_end(struct visit *v, struct slot_range *e, struct error *error)
 
 /* The last one counts.  Only one child can replace its parent, so no two threads write at once. */
 t4_status
-find_production(struct visit *v, struct error *error)
+find_production(struct visit *v, struct error *)
 {
     struct outlook *outlook = v->pass->arg;
 
-    (void)error;
     if (is_side_branch(v))
         outlook->has_branches = true;
     else if (!v->is_tenant)

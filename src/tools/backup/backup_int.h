@@ -11,11 +11,9 @@
 
 #include "base/env/thread.h"
 #include "base/memory.h"
-#include "base/units.h"
 #include "data/copier/copier.h"
 #include "fleet/catalog/catalog.h"
 #include "fleet/catalog/stored.h"
-#include "format/codec/codec.h"
 #include "tools/backup/backup.h"
 
 /* What a save knows of a database's locks. */

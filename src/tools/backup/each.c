@@ -3,7 +3,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdarg.h>
 
 #include "base/usage/workers.h"
 #include "tools/backup/backup_int.h"
@@ -30,11 +29,8 @@ void
 backup_warn(struct backup *b, const char *database, const char *format, ...)
 {
     struct error note = {};
-    va_list ap;
 
-    va_start(ap, format);
-    vsnprintf(note.message, sizeof note.message, format, ap);
-    va_end(ap);
+    format_arguments(note.message, format);
     backup_tell(b, database, &note);
 }
 

@@ -72,10 +72,8 @@ independent_choose(const struct backup_pair *p, const char *name,
  * were resting in a branch must start to run.
  */
 static void
-make_independent(void *arg, struct system_records *present, struct system_records *next)
+make_independent(void *, struct system_records *, struct system_records *next)
 {
-    (void)arg;
-    (void)present;
     system_records_delete_prefix(next, RECEIPT_PREFIX);
     branch_run_leases(next);
 }

@@ -5,6 +5,7 @@
  */
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "format/text.h"
 #include "tools/backup/backup_int.h"
 
@@ -74,25 +75,16 @@ backup_index_free(struct backup_index *x)
     *x = (struct backup_index){0};
 }
 
-/* An entry begins with its id. */
-static int
-by_id(const void *a, const void *b)
-{
-    const uint64_t *x = a, *y = b;
-
-    return *x < *y ? -1 : *x > *y;
-}
-
 void
 backup_index_sort(struct backup_index *x)
 {
-    qsort(x->at, x->n, sizeof *x->at, by_id);
+    qsort(x->at, x->n, sizeof *x->at, u64_order);
 }
 
 const struct backup_entry *
 backup_index_find(const struct backup_index *x, uint64_t id)
 {
-    return x->n > 0 ? bsearch(&id, x->at, x->n, sizeof *x->at, by_id) : NULL;
+    return x->n > 0 ? bsearch(&id, x->at, x->n, sizeof *x->at, u64_order) : NULL;
 }
 
 /* --- in the store ------------------------------------------------------------------- */

@@ -61,11 +61,10 @@ note_folder(void *copies, const char *folder)
 }
 
 static t4_status
-take_first(void *folder, struct t4_slice key, const struct t4_object_info *info)
+take_first(void *folder, struct t4_slice key, const struct t4_object_info *)
 {
     const uint8_t *slash = memchr(key.data, '/', key.len);
 
-    (void)info;
     buffer_clear(folder);
     buffer_append(folder, key.data, slash != NULL ? (size_t)(slash - key.data) : key.len);
     buffer_append_u8(folder, 0);

@@ -178,8 +178,7 @@ reserve_prefix(struct restoration *z, struct backup_pair *p, struct error *error
             error, "repeat that one, or delete all objects below the fleet's prefix");
     } else if (status == T4_E_NOTFOUND && (status = check_empty(p, error)) == T4_OK) {
         z->mark = (struct restoring_object){.lineage = b->index.lineage,
-                                            .time_ms = b->env->wall_ns(b->env->state) /
-                                                       MILLISECOND};
+                                            .time_ms = env_wall_ms(b->env)};
         memcpy(z->mark.sha256, hash, HASH_BYTES);
         /* It tells this restore from all others of the same backup. */
         b->env->random(b->env->state, &z->mark.cluster_id, sizeof z->mark.cluster_id);
@@ -470,7 +469,7 @@ rehearse(struct restoration *z, struct backup_one *one, struct backup_pair *save
     t4_status status;
 
     forget_place(r);
-    z->mark.time_ms = b->env->wall_ns(b->env->state) / MILLISECOND;
+    z->mark.time_ms = env_wall_ms(b->env);
     pair_set_direction(saved, saved->copy, NULL);
     status = reserve_revisions(z, error);
     if (status == T4_OK)

@@ -441,7 +441,7 @@ backup_save(struct backup *b, struct error *error)
     t4_status status = backup_read_newest(b, &s.last, &x->number, error);
 
     x->number++;
-    x->time_ms = b->env->wall_ns(b->env->state) / MILLISECOND;
+    x->time_ms = env_wall_ms(b->env);
     x->is_full = b->options.is_full;
     if (status == T4_OK)
         status = check_fleet(&s, error);

@@ -18,6 +18,7 @@
 #include <openssl/x509v3.h>
 
 #include "api/tls/files.h"
+#include "base/array.h"
 #include "base/assert.h"
 #include "base/encode.h"
 #include "base/hash.h"
@@ -544,13 +545,6 @@ read_client(void *arg, const char *file)
     material_free(&m);
 }
 
-static int
-by_client_name(const void *a, const void *b)
-{
-    return strcmp(((const struct issued_client *)a)->name,
-                  ((const struct issued_client *)b)->name);
-}
-
 t4_status
 authority_clients(const struct authority *a, struct buffer *out, struct error *error)
 {
@@ -561,7 +555,7 @@ authority_clients(const struct authority *a, struct buffer *out, struct error *e
         status = a->env->list(a->env->state, a->dir, read_client, &all, error);
     if (out->len > 0)
         qsort(out->data, out->len / sizeof(struct issued_client),
-              sizeof(struct issued_client), by_client_name);
+              sizeof(struct issued_client), text_order);
     material_free(&all.revoked);
     tls_reason(); /* clears OpenSSL's errors */
     return status;

@@ -10,8 +10,6 @@
 #ifndef CERT_CERT_H
 #define CERT_CERT_H
 
-#include <stdbool.h>
-
 #include "base/buffer.h"
 #include "base/env/env.h"
 

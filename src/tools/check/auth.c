@@ -59,21 +59,19 @@ bench_in_threads(struct bench *b, void (*fn)(struct bench *, void *), void *arg)
 }
 
 static void
-count_identity(void *arg, const struct t4_identity *identity)
+count_identity(void *arg, const struct t4_identity *)
 {
-    (void)identity;
     ++*(int *)arg;
 }
 
 static void
-try_forged_tokens(struct bench *b, void *arg)
+try_forged_tokens(struct bench *b, void *)
 {
     static const char *const forged[] = {
         "................", "not a token at all", "\xff\xfe\n%s%s%s%s.%n%n.%n",
         "eyJhbGciOiJub25lIn0.eyJzdWIiOiJyb290In0.", /* an unsigned JWT for root */
     };
 
-    (void)arg;
     for (size_t i = 0; i < sizeof forged / sizeof forged[0]; i++) {
         int accepted = 0;
 

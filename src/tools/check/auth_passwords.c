@@ -38,10 +38,8 @@ look_for_secrets(const char *text)
 }
 
 static void
-on_log(void *arg, enum log_level level, const char *event)
+on_log(void *, enum log_level, const char *event)
 {
-    (void)arg;
-    (void)level;
     look_for_secrets(event);
 }
 

@@ -8,7 +8,6 @@
  */
 #include <errno.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
@@ -24,13 +23,9 @@
 bool
 bench_complain(struct bench *b, const char *format, ...)
 {
-    va_list args;
-
     if (b->complaint[0] != '\0')
         return false;
-    va_start(args, format);
-    vsnprintf(b->complaint, sizeof b->complaint, format, args);
-    va_end(args);
+    format_arguments(b->complaint, format);
     return false;
 }
 
@@ -48,11 +43,8 @@ bench_line(struct bench *b, const char *format, ...)
 {
     bool good = b->complaint[0] == '\0';
     char text[512];
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
+    format_arguments(text, format);
     check_ok(b->check, good, "%s", text);
     if (!good)
         check_note(b->check, "%s", b->complaint);

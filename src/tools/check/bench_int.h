@@ -104,13 +104,6 @@ bool bench_defragment(struct bench *b);
 
 /* --- against the reference (engine_model.c) ----------------------------------------- */
 
-/*
- * Compares the whole snapshot with `state`, in both directions; returns the number of
- * records.
- */
-size_t bench_scan(struct bench *b, struct t4_snap *s, const struct keys *k,
-                  const uint64_t *state);
-
 /* --- parts -------------------------------------------------------------------------- */
 
 void check_engine(struct bench *b);     /* engine.c: runs all parts for an engine */

@@ -8,7 +8,6 @@
 #ifndef CHECK_CHECK_H
 #define CHECK_CHECK_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "base/env/env.h"

@@ -7,8 +7,6 @@
 #define CHECK_CHECK_INT_H
 
 #include "base/buffer.h"
-#include "base/slice.h"
-#include "base/units.h"
 #include "plugin/object/object.h"
 #include "tools/check/check.h"
 
@@ -126,10 +124,7 @@ void check_answers(struct check *c, const char *url); /* answers.c: through faul
 void check_cycles(struct check *c, const char *url);  /* cycles.c: open and close */
 /* Counts the entries of a folder such as /proc/self/fd, including "." and "..". */
 unsigned check_entries(const char *path);
-/*
- * Counts the entries of /proc/self/task; waits up to two seconds until there are at most
- * `expected`.
- */
-unsigned check_threads_at_most(unsigned expected);
+/* Checks that no more files and threads exist than these. */
+void check_nothing_left(struct check *c, unsigned fds, unsigned threads);
 
 #endif

@@ -7,7 +7,6 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include <dirent.h>
-#include <string.h>
 #include <time.h>
 
 #include "tools/check/check_int.h"
@@ -30,7 +29,11 @@ check_entries(const char *path)
 }
 
 /* A thread may still be listed for a moment after it was joined. */
-unsigned
+/*
+ * Counts the entries of /proc/self/task; waits up to two seconds until there are at most
+ * `expected`.
+ */
+static unsigned
 check_threads_at_most(unsigned expected)
 {
     unsigned n = 0;
@@ -44,12 +47,22 @@ check_threads_at_most(unsigned expected)
     return n;
 }
 
-static t4_status
-ignore(void *arg, struct t4_slice key, const struct t4_object_info *info)
+void
+check_nothing_left(struct check *c, unsigned fds, unsigned threads)
 {
-    (void)arg;
-    (void)key;
-    (void)info;
+    unsigned fds_after, threads_after;
+
+    fds_after = check_entries("/proc/self/fd");
+    if (!check_ok(c, fds_after <= fds, "no file is left open"))
+        check_note(c, "%u before, %u after", fds, fds_after);
+    threads_after = check_threads_at_most(threads);
+    if (!check_ok(c, threads_after <= threads, "no thread is left running"))
+        check_note(c, "%u before, %u after", threads, threads_after);
+}
+
+static t4_status
+ignore(void *, struct t4_slice, const struct t4_object_info *)
+{
     return T4_OK;
 }
 
@@ -81,7 +94,7 @@ check_cycles(struct check *c, const char *url)
                                            .plugin_dir = o->plugin_dir,
                                            .settings = o->settings,
                                            .n_settings = o->n_settings};
-    unsigned fds = 0, threads = 0, fds_after, threads_after;
+    unsigned fds = 0, threads = 0;
     size_t left = 0;
 
     for (int i = 0; i < WARM_UP + CYCLES; i++) {
@@ -103,10 +116,5 @@ check_cycles(struct check *c, const char *url)
     }
     check_ok(c, left == 0,
              "opened and closed %d times, it leaves no memory of host->alloc()", CYCLES);
-    fds_after = check_entries("/proc/self/fd");
-    if (!check_ok(c, fds_after <= fds, "no file is left open"))
-        check_note(c, "%u before, %u after", fds, fds_after);
-    threads_after = check_threads_at_most(threads);
-    if (!check_ok(c, threads_after <= threads, "no thread is left running"))
-        check_note(c, "%u before, %u after", threads, threads_after);
+    check_nothing_left(c, fds, threads);
 }

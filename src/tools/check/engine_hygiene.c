@@ -75,7 +75,7 @@ use(struct bench *b, uint64_t n)
 static bool
 check_cycles_of(struct bench *b)
 {
-    unsigned fds = 0, threads = 0, fds_after, threads_after;
+    unsigned fds = 0, threads = 0;
     size_t allocations = 0, left = 0;
 
     for (int i = 0; i < WARM_UP + CYCLES; i++) {
@@ -100,12 +100,7 @@ check_cycles_of(struct bench *b)
         if (!check_ok(b->check, left == 0, "no memory of host->alloc() is left"))
             check_note(b->check, "%zu allocations are left", left);
     }
-    fds_after = check_entries("/proc/self/fd");
-    if (!check_ok(b->check, fds_after <= fds, "no file is left open"))
-        check_note(b->check, "%u before, %u after", fds, fds_after);
-    threads_after = check_threads_at_most(threads);
-    if (!check_ok(b->check, threads_after <= threads, "no thread is left running"))
-        check_note(b->check, "%u before, %u after", threads, threads_after);
+    check_nothing_left(b->check, fds, threads);
     return true;
 }
 

@@ -62,7 +62,11 @@ same_step(struct bench *b, struct t4_iter *it, const struct keys *k,
            (end || same_pair(b, k, state, (size_t)at, key, value));
 }
 
-size_t
+/*
+ * Compares the whole snapshot with `state`, in both directions; returns the number of
+ * records.
+ */
+static size_t
 bench_scan(struct bench *b, struct t4_snap *s, const struct keys *k,
            const uint64_t *state)
 {
@@ -97,7 +101,7 @@ struct model {
     struct keys keys;
     uint64_t *state;
     struct held held[SNAPS];
-    size_t n_held, snaps, ops, records, steps, reopened, defragmented;
+    size_t n_held, snaps, ops, records, steps, reopened;
     uint64_t flushed;
 };
 
@@ -239,9 +243,8 @@ model_round(struct model *m, unsigned round)
     bool more = true;
 
     model_write(m, round / 60 % 2 == 0);
-    if (round % 8 != 0 &&
-        bench_status(b, engine_defragment(b->engine, &more, NULL), T4_OK, "defragment()"))
-        m->defragmented += !more;
+    if (round % 8 != 0)
+        bench_status(b, engine_defragment(b->engine, &more, NULL), T4_OK, "defragment()");
     if (m->n_held < SNAPS && chance_below(&b->chance, 3) == 0)
         model_hold(m);
     if (m->n_held > 0 && chance_below(&b->chance, 5) == 0)

@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "base/env/thread.h"
-#include "base/memory.h"
 #include "base/slice.h"
 #include "tools/check/bench_int.h"
 

@@ -30,16 +30,8 @@ complain_of(struct bench *b, struct t4_slice key, const char *what)
 }
 
 static t4_status
-collect(void *arg, struct t4_slice part)
+refuse(void *, struct t4_slice)
 {
-    buffer_append_slice(arg, part);
-    return T4_OK;
-}
-
-static t4_status
-refuse(void *arg, struct t4_slice part)
-{
-    (void)arg, (void)part;
     return T4_E_CANCELLED;
 }
 
@@ -51,8 +43,8 @@ render(struct bench *b, const struct trial *t, const struct t4_row *row, uint32_
 {
     struct buffer out = {0};
     json_t *tree = NULL;
-    t4_status st =
-        t->ops.render(bench_state(b), &(struct t4_call){0}, row, flags, collect, &out);
+    t4_status st = t->ops.render(bench_state(b), &(struct t4_call){0}, row, flags,
+                                 buffer_sink, &out);
 
     if (st == T4_OK)
         tree =
@@ -210,15 +202,6 @@ try_shared(struct bench *b, const struct trial *t)
 
 /* --- selections --------------------------------------------------------------------- */
 
-static bool
-is_within(struct t4_slice first, struct t4_slice end, struct t4_slice key)
-{
-    if (end.len == 0)
-        return slice_equal(first, key);
-    return slice_compare(first, key) <= 0 &&
-           (slice_equal(end, slice_of("", 1)) || slice_compare(key, end) < 0);
-}
-
 static void
 try_selector(struct bench *b, const struct trial *t, const struct t4_selector *selector,
              struct t4_slice wanted)
@@ -241,12 +224,11 @@ try_selector(struct bench *b, const struct trial *t, const struct t4_selector *s
                 complain_of(b, wanted, "an object is not selected by its own name");
             is_over |= after.len == 0;
             if (slice_compare(after, buffer_slice(&skip_to)) > 0) {
-                buffer_clear(&skip_to);
-                buffer_append_slice(&skip_to, after);
+                buffer_assign(&skip_to, after);
             }
         } else if (is_over || slice_compare(row->key, buffer_slice(&skip_to)) < 0) {
             complain_of(b, row->key, "next() skips a selected key");
-        } else if (!is_within(first, end, row->key)) {
+        } else if (!range_contains(first, end, row->key)) {
             complain_of(b, row->key, "a selected key is outside the range of select()");
         }
     }
@@ -278,10 +260,8 @@ try_selections(struct bench *b, const struct trial *t)
 /* --- reviews, and lack of memory ---------------------------------------------------- */
 
 static t4_status
-deny_scan(void *arg, struct t4_slice key, struct t4_slice range_end, t4_row_fn *visit,
-          void *visit_arg)
+deny_scan(void *, struct t4_slice, struct t4_slice, t4_row_fn *, void *)
 {
-    (void)arg, (void)key, (void)range_end, (void)visit, (void)visit_arg;
     return T4_E_DENIED;
 }
 
@@ -293,9 +273,8 @@ take_warning(void *arg, struct t4_slice key, const char *text)
 }
 
 static void
-take_danger(void *arg, struct t4_slice key, const char *name, const char *text)
+take_danger(void *arg, struct t4_slice key, const char *, const char *text)
 {
-    (void)name;
     take_warning(arg, key, text);
 }
 
@@ -328,7 +307,7 @@ starve(struct bench *b, const struct trial *t, const struct t4_row *row)
 
         plugin_fail_allocation(b->plugin, nth);
         buffer_clear(&out);
-        t->ops.render(bench_state(b), &(struct t4_call){0}, row, 0, collect, &out);
+        t->ops.render(bench_state(b), &(struct t4_call){0}, row, 0, buffer_sink, &out);
         if (t->ops.select && t->ops.select(bench_state(b), &(struct t4_call){0},
                                            &selector, &s, &first, &end) == T4_OK)
             t->ops.selection_free(s);

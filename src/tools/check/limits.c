@@ -33,11 +33,8 @@ drop_bytes(void *arg, struct t4_slice part)
 }
 
 static t4_status
-drop_name(void *arg, struct t4_slice key, const struct t4_object_info *info)
+drop_name(void *, struct t4_slice, const struct t4_object_info *)
 {
-    (void)arg;
-    (void)key;
-    (void)info;
     return T4_OK;
 }
 

@@ -7,7 +7,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdatomic.h>
 #include <string.h>
 
 #include "base/env/env.h"
@@ -194,21 +193,18 @@ struct found {
 };
 
 static t4_status
-note_info(void *arg, struct t4_slice key, const struct t4_object_info *info)
+note_info(void *arg, struct t4_slice, const struct t4_object_info *info)
 {
     struct found *f = arg;
 
-    (void)key;
     f->info = *info;
     f->times++;
     return T4_OK;
 }
 
 static t4_status
-stop_at_once(void *arg, struct t4_slice key, const struct t4_object_info *info)
+stop_at_once(void *arg, struct t4_slice, const struct t4_object_info *)
 {
-    (void)key;
-    (void)info;
     ++*(unsigned *)arg;
     return T4_E_CORRUPT;
 }

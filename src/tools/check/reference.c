@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/memory.h"
 #include "base/slice.h"
 
@@ -100,17 +101,7 @@ keys_free(struct keys *k)
 size_t
 keys_lower_bound(const struct keys *k, struct t4_slice key)
 {
-    size_t low = 0, high = k->n;
-
-    while (low < high) {
-        size_t middle = (low + high) / 2;
-
-        if (slice_compare(k->key[middle], key) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return partition_point(i, k->n, slice_compare(k->key[i], key) < 0);
 }
 
 struct t4_slice

@@ -11,8 +11,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdarg.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/env/env.h"
@@ -145,13 +143,6 @@ world_replace(struct world *w, struct answer *a, const char *name, const char *b
                         slice_of(tag_of->tag, tag_of->tag_length));
 }
 
-static t4_status
-collect(void *arg, struct t4_slice part)
-{
-    buffer_append_slice(arg, part);
-    return T4_OK;
-}
-
 t4_status
 world_get_range(struct world *w, struct answer *a, const char *name, uint64_t offset,
                 uint64_t length)
@@ -162,7 +153,7 @@ world_get_range(struct world *w, struct answer *a, const char *name, uint64_t of
     buffer_clear(&a->body);
     return a->status =
                w->ops->get(w->handle, &call, world_key(w, buffer, slice_str(name)),
-                           offset, length, collect, &a->body, &a->info);
+                           offset, length, buffer_sink, &a->body, &a->info);
 }
 
 t4_status
@@ -197,11 +188,10 @@ struct names {
 };
 
 static t4_status
-note_name(void *arg, struct t4_slice key, const struct t4_object_info *info)
+note_name(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct names *names = arg;
 
-    (void)info;
     if (key.len < names->prefix_length)
         return T4_E_CORRUPT;
     buffer_append(names->out, key.data + names->prefix_length,
@@ -272,12 +262,9 @@ world_answer(struct world *w, const struct answer *a, t4_status status,
              const char *format, ...)
 {
     char text[512];
-    va_list args;
     bool good;
 
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
+    format_arguments(text, format);
     if (tells_a_secret(w, &a->error))
         return check_ok(w->check, false, "%s: a message contains a secret", text);
     if (a->status != status && proves_nothing(a->status))
@@ -326,15 +313,13 @@ struct keys {
 };
 
 static t4_status
-note_key(void *arg, struct t4_slice key, const struct t4_object_info *info)
+note_key(void *arg, struct t4_slice key, const struct t4_object_info *)
 {
     struct keys *k = arg;
 
-    (void)info;
     if (key.len == 0 || key.len > CHECK_KEY_MAX)
         return T4_E_CORRUPT;
-    buffer_append_varint(&k->bytes, key.len);
-    buffer_append_slice(&k->bytes, key);
+    buffer_append_counted(&k->bytes, key);
     k->n++;
     return T4_OK;
 }

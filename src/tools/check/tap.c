@@ -6,8 +6,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdarg.h>
-#include <string.h>
 
 #include "base/report.h"
 #include "tools/check/check_int.h"
@@ -73,11 +71,8 @@ bool
 check_ok(struct check *c, bool good, const char *format, ...)
 {
     char text[1024];
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
+    format_arguments(text, format);
     write_test(c, good, text, NULL);
     return good;
 }
@@ -86,11 +81,8 @@ void
 check_note(struct check *c, const char *format, ...)
 {
     char text[2048];
-    va_list args;
 
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
+    format_arguments(text, format);
     if (c->options->json) {
         struct report r = {0};
 

@@ -13,7 +13,6 @@
  *
  * SPDX-License-Identifier: Apache-2.0
  */
-#include <stdio.h>
 
 #include "base/env/file.h"
 #include "base/memory.h"

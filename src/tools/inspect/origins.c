@@ -5,6 +5,7 @@
  */
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/env/file.h"
 #include "base/memory.h"
 #include "tools/inspect/inspect.h"
@@ -17,10 +18,7 @@ struct wanted_revision {
 void
 origins_want(struct origins *o, int64_t revision)
 {
-    if (o->n == o->capacity) {
-        o->capacity = o->capacity * 2 + 16;
-        o->wanted = mem_realloc(o->wanted, o->capacity * sizeof *o->wanted);
-    }
+    array_make_room(o->wanted, o->n, o->capacity);
     o->wanted[o->n++] = (struct wanted_revision){.revision = revision};
     o->missing++;
 }
@@ -104,11 +102,8 @@ take_entry(void *arg, uint64_t index, struct t4_slice bytes, struct error *error
 
 /* Entries that cannot be read stay missing, and the store may have them. */
 static void
-ignore_remark(void *arg, bool damage, const struct error *what)
+ignore_remark(void *, bool, const struct error *)
 {
-    (void)arg;
-    (void)damage;
-    (void)what;
 }
 
 t4_status
@@ -139,10 +134,8 @@ bool
 origins_get(const struct origins *o, int64_t revision, struct entry *out)
 {
     const struct wanted_revision *w = find(o, revision);
-    struct byte_reader r;
 
     if (w == NULL || w->head.len == 0)
         return false;
-    r = reader_of(buffer_slice(&w->head));
-    return entry_decode_head(&r, out);
+    return entry_head(buffer_slice(&w->head), out);
 }

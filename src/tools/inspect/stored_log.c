@@ -14,12 +14,11 @@ struct delivery {
 };
 
 static t4_status
-deliver(void *arg, uint64_t index, struct t4_slice entry, const struct segment *segment,
+deliver(void *arg, uint64_t index, struct t4_slice entry, const struct segment *,
         struct error *error)
 {
     const struct delivery *d = arg;
 
-    (void)segment;
     return d->take(d->arg, index, entry, error);
 }
 

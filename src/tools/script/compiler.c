@@ -31,13 +31,11 @@ on_require(struct t4_session *session, struct t4_slice name, struct t4_slice *so
 }
 
 static t4_status
-on_function(struct t4_session *session, struct t4_slice name, uint32_t flags,
-            uint32_t entry)
+on_function(struct t4_session *session, struct t4_slice name, uint32_t, uint32_t entry)
 {
     struct compiler *c = (void *)session;
     struct failure_report printable;
 
-    (void)flags;
     failure_set(&printable, CODE_UNKNOWN, "%.*s", SLICE_ARGS(name));
     c->function = mem_realloc(c->function, (c->n_functions + 1) * sizeof *c->function);
     c->function[c->n_functions++] =

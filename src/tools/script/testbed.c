@@ -9,7 +9,6 @@
 #include <semaphore.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "base/env/ending.h"
 #include "base/env/file.h"
@@ -35,17 +34,15 @@ struct testbed {
 static _Atomic uint64_t elapsed_ms;
 
 static uint64_t
-wall_ns(void *state)
+wall_ns(void *)
 {
-    (void)state;
     return (TESTBED_START_MS + elapsed_ms) * 1000000;
 }
 
 /* It moves in whole seconds, so a lease's remaining TTL shows exactly whether it is over. */
 static uint64_t
-boot_ns(void *state)
+boot_ns(void *)
 {
-    (void)state;
     return (1 + elapsed_ms / 1000) * SECOND;
 }
 
@@ -56,16 +53,14 @@ testbed_advance(uint64_t ms)
 }
 
 static t4_status
-skip_sync(void *state, struct env_file *file, struct error *error)
+skip_sync(void *, struct env_file *, struct error *)
 {
-    (void)state, (void)file, (void)error;
     return T4_OK;
 }
 
 static t4_status
-skip_sync_dir(void *state, const char *path, struct error *error)
+skip_sync_dir(void *, const char *, struct error *)
 {
-    (void)state, (void)path, (void)error;
     return T4_OK;
 }
 
@@ -162,24 +157,20 @@ testbed_close(struct testbed *t)
 /* --- requests ----------------------------------------------------------------------- */
 
 static void
-describe(struct node_request *r, struct evaluation *e, struct t4_caller *out)
+describe(struct node_request *r, struct evaluation *, struct t4_caller *out)
 {
-    (void)e;
     *out = *container_of(r, struct testbed, request)->who;
 }
 
 static enum etcd_error
-permit_keys(struct node_request *r, uint32_t access, struct t4_slice key,
-            struct t4_slice range_end)
+permit_keys(struct node_request *, uint32_t, struct t4_slice, struct t4_slice)
 {
-    (void)r, (void)access, (void)key, (void)range_end;
     return ETCD_OK;
 }
 
 static enum etcd_error
-permit_lease(struct node_request *r, struct evaluation *e, uint32_t access, int64_t id)
+permit_lease(struct node_request *, struct evaluation *, uint32_t, int64_t)
 {
-    (void)r, (void)e, (void)access, (void)id;
     return ETCD_OK;
 }
 
@@ -227,8 +218,7 @@ testbed_run(struct testbed *t, const struct service_request *r,
     chain_init(chain);
     error = submit(t, *r);
     if (error == ETCD_OK) {
-        chain_copy(chain, buffer_reserve(response, chain->length));
-        response->len += chain->length;
+        chain_flatten(chain, response);
     } else if (error != ETCD_FAILURE) {
         failure_set(failure, (enum failure_code)etcd_error_code(error), "%s",
                     etcd_error_text(error));

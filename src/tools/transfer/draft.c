@@ -69,8 +69,7 @@ newest_first_next(struct t4_slice encoded, struct buffer *key, uint64_t *stamp)
     *stamp = ~get_u64be(in.next);
     if (slice_equal(found, buffer_slice(key)))
         return false;
-    buffer_clear(key);
-    buffer_append_slice(key, found);
+    buffer_assign(key, found);
     return true;
 }
 
@@ -407,8 +406,7 @@ next_version(void *state, struct revisions_record *r, struct error *error)
     *r = unpack(packed);
     if (slice_equal(position, buffer_slice(&d->key)))
         return refuse(r, "has two changes with the same \"sub\"", error);
-    buffer_clear(&d->key);
-    buffer_append_slice(&d->key, position);
+    buffer_assign(&d->key, position);
     if (d->renumbers)
         r->sub = r->kv.mod_revision == d->given_revision ? d->given_sub + 1 : 0;
     d->given_revision = r->kv.mod_revision;

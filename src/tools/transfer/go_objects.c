@@ -86,21 +86,16 @@ static t4_status
 read_file(const char *path, struct buffer *out, struct error *error)
 {
     struct env *env = env_posix();
-    struct env_file *file = NULL;
     struct env_stat st;
     t4_status status = env->stat(env->state, path, &st, error);
 
     if (status == T4_OK && st.size > OBJECT_BYTES_MAX)
         status = error_set(error, T4_E_INVALID, "%s is larger than 2 GiB", path);
-    if (status == T4_OK)
-        status = env->open(env->state, path, ENV_READONLY, &file, error);
     if (status != T4_OK)
         return status;
     buffer_clear(out);
-    status = env->pread(env->state, file, buffer_reserve(out, st.size + 1), st.size, 0,
-                        &out->len, error);
-    env->close(env->state, file);
-    return status;
+    return env_read_start(env, path, buffer_reserve(out, st.size + 1), st.size, &out->len,
+                          error);
 }
 
 static char *
