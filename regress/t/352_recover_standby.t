@@ -1510,6 +1510,34 @@ def format_is_lost_with_lock(d):
     yield d.operator.is_well(30) is None, "so the standby copies again"
 
 
+@case("majority", standby=True, seal=True)
+def new_servers_meet_former_voters(d):
+    east, west = d.world.sites
+    east.kill()
+    empty(path_of(east.store))  # after a re-seed, its lock's counter is far above the other site's
+    d.world.t4("store", "reseed", *("--data-dir=" + m.disk.path for m in east.machines), "--to=" + east.store, "--accept-loss", *d.world.seal_flags)
+    east.start()
+    d.must("the voters", lambda: d.operator.is_well(30) is None and "majority of the voters elects" in east.machines[0].last_log())
+    d.must("the copy", lambda: d.operator.is_well(30) is None)
+    east.cut_off()
+    before = set(glob.glob(path_of(west.store) + "/wal+/*"))
+    d.world.t4("standby", "promote", "--object-store=" + west.store, "--force", *d.world.seal_flags)
+    d.note_promotion(east)
+    d.world.primary = west
+    d.must("the promotion", lambda: serves(d, west.machines[0]))
+    west.kill()
+    for slot in set(glob.glob(path_of(west.store) + "/wal+/*")) - before:
+        zero(slot)  # so the log ends with the old site's list of voters
+    for machine in west.machines:
+        machine.swap_disk()
+    d.world.shelf.clear()
+    d.ledger.excuse("the lost disks")
+    west.start()
+    d.must("their wait", lambda: all(not m.runs or "no leader" in m.last_log() for m in west.machines))
+    d.operator.follow_plan()
+    yield any(d.ledger.write(west.machines[0], "") for _ in t4test.polls(20)), "after one plan, they no longer wait for those voters"
+
+
 @case("lock", standby=True, hosted="fleet")
 def old_disk_before_first_copy(d):
     east, west = d.world.sites
