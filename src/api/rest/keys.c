@@ -110,26 +110,39 @@ add_condition(struct rest_call *c, json_t *txn, const char *header, bool must_ma
 }
 
 static void
-fail_precondition(struct rest_call *c, json_t *current)
+fail_precondition(struct rest_call *c, const Etcdserverpb__RangeResponse *current)
 {
-    struct t4_slice text = rest_slice(current); /* an item is already in its wire form */
-    json_t *kv;
-
-    if (current == NULL) {
+    if (current == nullptr || current->n_kvs == 0) {
         rest_fail(c, PROBLEM_PRECONDITION,
                   "the key does not exist, so nothing was written");
         rest_set_text(c->out, "cause", "key-deleted");
         return;
     }
-    kv = json_loadb((const char *)text.data, text.len, JSON_ALLOW_NUL, nullptr);
     rest_fail(c, PROBLEM_PRECONDITION,
-              "the key exists with ETag \"%s\", so nothing was written",
-              rest_text(kv, "mod_revision"));
-    json_decref(kv);
+              "the key exists with ETag " ETAG_FORMAT ", so nothing was written",
+              current->kvs[0]->mod_revision);
     rest_set_text(c->out, "cause",
                   http_header(c->http, "If-Match") != nullptr ? "key-changed"
                                                               : "key-exists");
-    rest_set(c->out, "current", json_incref(current));
+    rest_set(c->out, "current", rest_whole_kv(current->kvs[0]));
+}
+
+static void
+describe_write(struct rest_call *c, const Etcdserverpb__TxnResponse *m)
+{
+    static const Etcdserverpb__ResponseOp none; /* the dry run of a call has no results */
+    const Etcdserverpb__ResponseOp *first = m->n_responses > 0 ? m->responses[0] : &none;
+    auto kind = first->response_case;
+
+    if (!m->succeeded)
+        fail_precondition(c, kind == ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE
+                                 ? first->response_range
+                                 : nullptr);
+    else if (kind == ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE)
+        rest_set_int(c->out, "deleted", first->response_delete_range->deleted);
+    else if (kind == ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT &&
+             first->response_put->prev_kv != nullptr)
+        rest_set(c->out, "previous", rest_whole_kv(first->response_put->prev_kv));
 }
 
 /* Runs a "put" or "delete" with the call's own arguments, under its conditions. */
@@ -137,23 +150,13 @@ static bool
 write_keys(struct rest_call *c, const char *kind)
 {
     json_t *txn = json_object(), *operation = rest_object(rest_add(txn, "then"), kind);
+    const Etcdserverpb__TxnResponse *m;
 
     CHECK(json_object_update(operation, c->in) == 0);
     if (add_condition(c, txn, "If-Match", true) &&
-        add_condition(c, txn, "If-None-Match", false) && rest_transact(c, txn)) {
-        json_t *first = json_array_get(json_object_get(c->out, "results"), 0);
-
-        json_incref(first);
-        if (rest_bool(c->out, "succeeded"))
-            copy_members(c->out, json_object_get(first, kind), c->route->response);
-        else
-            fail_precondition(
-                c, json_array_get(json_object_get(json_object_get(first, "get"), "items"),
-                                  0));
-        json_object_del(c->out, "succeeded");
-        json_object_del(c->out, "results");
-        json_decref(first);
-    }
+        add_condition(c, txn, "If-None-Match", false) &&
+        (m = rest_transact(c, txn)) != nullptr)
+        describe_write(c, m);
     json_decref(txn);
     return c->problem == PROBLEM_NONE;
 }

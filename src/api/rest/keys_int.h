@@ -8,6 +8,7 @@
 
 #include "api/rest/route.h"
 #include "format/record.h"
+#include "pb/etcd/rpc.pb-c.h"
 
 /* Reads ranges at one moment: from this server, or below compaction from the store. */
 struct key_scan {
@@ -23,7 +24,12 @@ bool key_scan_count(struct key_scan *s, struct rest_range range, int64_t *count)
 t4_kv key_decode(struct t4_slice message);
 
 extern const struct rest_field rest_put_options[];
-/* Runs a transaction with the members of POST /txn, and fills c->out as that route does. */
-bool rest_transact(struct rest_call *c, const json_t *txn);
+/*
+ * Runs a transaction with the members of POST /txn.  Sets the revision in c->out, and the
+ * effects of a dry run.  Returns NULL after a failure.
+ */
+const Etcdserverpb__TxnResponse *rest_transact(struct rest_call *c, const json_t *txn);
+/* Returns the key with its whole value, as a member for c->out. */
+json_t *rest_whole_kv(const Mvccpb__KeyValue *m);
 
 #endif

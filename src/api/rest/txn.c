@@ -4,6 +4,7 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 #include "api/rest/keys_int.h"
+#include "base/json_writer.h"
 #include "format/codec/codec.h"
 #include "pb/t4pb/script.pb-c.h"
 
@@ -173,62 +174,77 @@ build_txn(struct builder *b, const json_t *o)
 
 /* --- the response ------------------------------------------------------------------- */
 
-static json_t *
-json_of_kv(const Mvccpb__KeyValue *m, size_t preview)
+static void
+write_kv(struct buffer *out, const char *name, const Mvccpb__KeyValue *m, size_t preview)
 {
     t4_kv kv = {rest_from_pb(m->key), rest_from_pb(m->value),
                 m->create_revision,   m->mod_revision,
                 m->version,           m->lease};
+
+    rest_write_kv(&(struct rest_view){.preview = preview}, out, name, &kv);
+}
+
+json_t *
+rest_whole_kv(const Mvccpb__KeyValue *m)
+{
     struct buffer text = {};
     json_t *json;
 
-    rest_write_kv(&(struct rest_view){.preview = preview}, &text, nullptr, &kv);
+    write_kv(&text, nullptr, m, REST_WHOLE_VALUE);
     json = rest_string(buffer_slice(&text));
     buffer_free(&text);
     return json;
 }
 
-static void describe_txn(json_t *o, const json_t *request, const TxnResponse *m);
-
-static void
-describe_result(json_t *o, const json_t *request, const Etcdserverpb__ResponseOp *m)
+static const json_t *
+operation_of(const json_t *request, const TxnResponse *m, size_t i)
 {
+    return json_array_get(json_object_get(request, m->succeeded ? "then" : "else"), i);
+}
+
+/* A transaction may have thousands of results, so they are written without a tree. */
+static void
+write_result(struct buffer *out, const json_t *request, const Etcdserverpb__ResponseOp *m)
+{
+    jw_object(out, nullptr);
     switch (m->response_case) {
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE:
-        o = rest_object(o, "get");
-        rest_set_int(o, "count", m->response_range->count);
+        size_t preview = rest_preview(json_object_get(request, "get"));
+
+        jw_object(out, "get");
+        jw_array(out, "items");
         for (size_t i = 0; i < m->response_range->n_kvs; i++)
-            rest_append(o, "items",
-                        json_of_kv(m->response_range->kvs[i],
-                                   rest_preview(json_object_get(request, "get"))));
+            write_kv(out, nullptr, m->response_range->kvs[i], preview);
+        jw_array_end(out);
+        jw_i64(out, "count", m->response_range->count);
+        jw_object_end(out);
         break;
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT:
-        o = rest_object(o, "put");
-        if (m->response_put->prev_kv != NULL)
-            rest_set(o, "previous",
-                     json_of_kv(m->response_put->prev_kv, REST_WHOLE_VALUE));
+        jw_object(out, "put");
+        if (m->response_put->prev_kv != nullptr)
+            write_kv(out, "previous", m->response_put->prev_kv, REST_WHOLE_VALUE);
+        jw_object_end(out);
         break;
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE:
-        rest_set_int(rest_object(o, "delete"), "deleted",
-                     m->response_delete_range->deleted);
+        jw_object(out, "delete");
+        jw_i64(out, "deleted", m->response_delete_range->deleted);
+        jw_object_end(out);
         break;
     case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN:
-        describe_txn(rest_object(o, "txn"), json_object_get(request, "txn"),
-                     m->response_txn);
+        const TxnResponse *nested = m->response_txn;
+
+        jw_object(out, "txn");
+        jw_bool(out, "succeeded", nested->succeeded);
+        jw_array(out, "results");
+        for (size_t i = 0; i < nested->n_responses; i++)
+            write_result(out, operation_of(json_object_get(request, "txn"), nested, i),
+                         nested->responses[i]);
+        jw_array_end(out);
+        jw_object_end(out);
         break;
     default: break;
     }
-}
-
-static void
-describe_txn(json_t *o, const json_t *request, const TxnResponse *m)
-{
-    const json_t *operations = json_object_get(request, m->succeeded ? "then" : "else");
-
-    rest_set_bool(o, "succeeded", m->succeeded);
-    for (size_t i = 0; i < m->n_responses; i++)
-        describe_result(rest_add(o, "results"), json_array_get(operations, i),
-                        m->responses[i]);
+    jw_object_end(out);
 }
 
 /* --- running it --------------------------------------------------------------------- */
@@ -278,7 +294,7 @@ run(struct rest_call *c, const TxnRequest *request, bool writes)
     return m;
 }
 
-bool
+const TxnResponse *
 rest_transact(struct rest_call *c, const json_t *txn)
 {
     struct builder b = {.call = c};
@@ -286,19 +302,28 @@ rest_transact(struct rest_call *c, const json_t *txn)
     const TxnResponse *response;
 
     if (c->problem != PROBLEM_NONE)
-        return false;
+        return nullptr;
     response = c->dry_run && b.writes ? run_dry(c, request) : run(c, request, b.writes);
-    if (response == NULL)
-        return false;
-    rest_set_int(c->out, "revision", c->revision);
-    describe_txn(c->out, txn, response);
-    return true;
+    if (response != nullptr)
+        rest_set_int(c->out, "revision", c->revision);
+    return response;
 }
 
 static void
 run_transaction(struct rest_call *c)
 {
-    rest_transact(c, c->in);
+    const TxnResponse *m = rest_transact(c, c->in);
+    struct buffer text = {};
+
+    if (m == nullptr)
+        return;
+    rest_set_bool(c->out, "succeeded", m->succeeded);
+    for (size_t i = 0; i < m->n_responses; i++) {
+        buffer_clear(&text);
+        write_result(&text, operation_of(c->in, m, i), m->responses[i]);
+        rest_add_bytes(c->out, "results", buffer_slice(&text));
+    }
+    buffer_free(&text);
 }
 
 /* clang-format off */
