@@ -216,21 +216,38 @@ descending_key(const void *x, const void *y)
     return by_position(y, x);
 }
 
-static void
-found_sort(struct found_keys *f, const struct range_request *r)
+static typeof(&descending_key)
+order_of(const struct range_request *r)
 {
     bool descend = r->sort_order == SORT_DESCEND;
 
-    if (f->n < 2)
-        return;
     if (r->sort_target == SORT_KEY)
-        qsort(f->found, f->n, sizeof *f->found, descending_key);
-    else if (r->sort_target == SORT_VALUE)
-        qsort(f->found, f->n, sizeof *f->found,
-              descend ? descending_value : ascending_value);
-    else
-        qsort(f->found, f->n, sizeof *f->found,
-              descend ? descending_number : ascending_number);
+        return descending_key;
+    if (r->sort_target == SORT_VALUE)
+        return descend ? descending_value : ascending_value;
+    return descend ? descending_number : ascending_number;
+}
+
+static void
+found_sort(struct found_keys *f, const struct range_request *r)
+{
+    if (f->n >= 2)
+        qsort(f->found, f->n, sizeof *f->found, order_of(r));
+}
+
+/* Locks and elections ask for one key of their whole queue, which needs no sort. */
+static void
+found_keep_first_of_two(struct found_keys *f, const struct range_request *r)
+{
+    struct found *first = &f->found[0];
+
+    if (order_of(r)(&f->found[1], first) < 0) {
+        *first = f->found[1];
+        memmove(f->bytes.data, f->bytes.data + first->key_at, first->key_length);
+        first->key_at = 0;
+    }
+    f->bytes.len = first->key_length;
+    f->n = 1;
 }
 
 /* Keeps only the keys that are within the limit so far. */
@@ -259,6 +276,8 @@ found_collect(struct found_keys *f, const struct range_request *r,
     if (r->limit > 0 && f->n >= 2 * (uint64_t)r->limit + SORT_SURPLUS)
         found_prune(f, r);
     found_add(f, kv, r->sort_target);
+    if (r->limit == 1 && f->n == 2)
+        found_keep_first_of_two(f, r);
     memory = 2 * (f->n * sizeof *f->found + f->bytes.len); /* both grow by doubling */
     if (memory > before)
         f->memory = memory;
