@@ -119,11 +119,13 @@ def read_past(r: Run, s: Subject, key: str) -> None:
         r.command(s, words)
     with r.reading():
         r.command(s, "inspect history " + key, "versions without their authors")
+        r.pages(s, "versions with their authors", "history/%s?limit=10000" % key)
+        r.pages(s, "versions with their authors in pages of 100", "history/%s?limit=100" % key)
         # The command asks for pages of 10,000 too.
         for job, words, path in [
                 ("revisions", "log --limit=0", "revisions?"),
                 ("revisions without routine ones", "log --limit=0 --skip-routine", "revisions?skip_routine=true&"),
-                ("history", "log --limit=0 " + key, "history/%s?" % key),
+                ("revisions of a key", "log --limit=0 " + key, "revisions?key=%s&" % key),
                 ("diff", "branch diff main@%d main@%d" % (middle, last), "diff?from=%d&to=%d&" % (middle, last))]:
             r.command(s, words, job)
             r.pages(s, job, path + "limit=10000")
