@@ -8,9 +8,9 @@
 #ifndef CATALOG_MESSAGE_H
 #define CATALOG_MESSAGE_H
 
+#include "base/owned.h"
 #include <jansson.h>
 #include <protobuf-c/protobuf-c.h>
-#include "base/owned.h"
 
 /* Leaves out the header, and fields of bytes.  Strings are not checked. */
 json_t *message_to_json(const ProtobufCMessage *m);

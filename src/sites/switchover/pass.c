@@ -4,13 +4,13 @@
  * SPDX-License-Identifier: Apache-2.0
  */
 
+#include "sites/switchover/pass.h"
 #include "base/env/pause.h"
 #include "base/hints.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/usage/workers.h"
 #include "log/leadership/recovery.h"
-#include "sites/switchover/pass.h"
 
 #define LOOK_NS (100 * MILLISECOND)
 #define BRANCH_THREADS 32u
