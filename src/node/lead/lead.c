@@ -937,9 +937,12 @@ lead_start(struct lead *l, const struct recovered *r, struct error *error)
     leadership_start(leadership);
     l->is_started = true;
     lead_start_expiry(l);
-    leadership_wait(leadership, wait_ns, NULL);
-    /* Set this before checking again, so that we or on_failed() see every failure. */
-    atomic_store(&l->reports, true);
+    /*
+     * Set this before checking again, so that we or on_failed() see every failure.  One that has
+     * ended the wait is ours alone, because the caller may step aside and start again.
+     */
+    atomic_store(&l->reports,
+                 leadership_wait(leadership, wait_ns, NULL) != LEADERSHIP_ENDED);
     switch (leadership_wait(leadership, 0, &why)) {
     case LEADERSHIP_FOLLOWING:
     case LEADERSHIP_LEADING: return T4_OK;
