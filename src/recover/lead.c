@@ -311,12 +311,17 @@ begin_from_store(struct recovery_plan *p, struct found_database *d, bool is_chec
     if (d->archived_index != 0 && d->later_revision > above)
         above = d->later_revision;
     give_up_obsolete(p->inventory, d, true);
-    stop_abandoned(p);
     /* A log that breaks off may name the other site's voters, for whom a new server would keep waiting. */
     EACH_COPY (c, p->inventory)
+        if (d->name[0] == '\0' && d->has_lost_end && p->primary->site.jump > 0 &&
+            c->is_running && is_primary_directory(p, c) && lead_is_newcomer(p, c))
+            EACH_DATABASE (held, c)
+                held->standing = STANDING_GIVEN_UP;
+    stop_abandoned(p);
+    EACH_COPY (c, p->inventory)
         if (d->name[0] == '\0' && is_primary_directory(p, c) &&
-            (d->lock.n_members == 0 || (own_database(c)->summary.last_index > 0 &&
-                                        (d->has_lost_end || !lead_is_newcomer(p, c)))))
+            (d->lock.n_members == 0 ||
+             (own_database(c)->summary.last_index > 0 && !lead_is_newcomer(p, c))))
             step_stop(p, c);
     s = free_lock(p, d, false, is_checked || has_no_sign);
     step_word(p, s, "--above-revision=%" PRId64,
