@@ -141,7 +141,7 @@ def one_line():
             [*os.environ.get("CC", "cc").split(), t4test.C_STANDARD, "-D_GNU_SOURCE", "-I", root, "-I", source,
              "-o", root + "/main", root + "/main.c", folder + "/settings.c",
              source + "/server/option_help.c", source + "/base/parse.c",
-             source + "/base/distance.c"],
+             source + "/base/distance.c", source + "/server/values.c", "-ffunction-sections", "-Wl,--gc-sections"],
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         shown = subprocess.run([root + "/main"], stdout=subprocess.PIPE, text=True).stdout \
             if done.returncode == 0 else done.stdout
